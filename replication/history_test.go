@@ -196,7 +196,8 @@ func TestHistoryPagesReachEveryRun(t *testing.T) {
 		}
 		q.Cursor = all[0].Next
 	}
-	if got := fmt.Sprint(counts); got != "map[accepted:2 cancelled:1 delivered:1200 replaced:1]" {
+	// The edit is accepted in its own partition, and then in that of its series.
+	if got := fmt.Sprint(counts); got != "map[accepted:3 cancelled:1 delivered:1200 replaced:2]" {
 		t.Errorf("the pages have %s", got)
 	}
 	for _, q.Cursor = range []string{"?", "AA", "AAAB", "BwABAQE"} {

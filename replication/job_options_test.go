@@ -187,11 +187,12 @@ func TestChangedJobOptionsKeepTheRuns(t *testing.T) {
 	}
 	first := declare(0)
 	n.advance(time.Second)
-	if same := declare(1, "chronos-schedule-overlap=ALLOW", "chronos-schedule-jitter=0"); same.Partition != 0 {
+	if same := declare(1, "chronos-schedule-overlap=ALLOW", "chronos-schedule-jitter=0"); same.Position != first.Position {
 		t.Errorf("the default options have replaced the job: %+v", same)
 	}
 	waits := declare(1, "chronos-schedule-overlap=wait")
-	if same := declare(0, "chronos-schedule-overlap=Wait"); same.Partition != 1 || waits.Due != first.Due {
+	if same := declare(0, "chronos-schedule-overlap=Wait"); same.Position != waits.Position ||
+		waits.Position == first.Position || waits.Due != first.Due {
 		t.Errorf("with an overlap policy the job is %+v, and then %+v", waits, same)
 	}
 	n.advance(time.Minute)

@@ -2,6 +2,7 @@ package replication_test
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,10 +15,10 @@ import (
 const propagationVerb = "end names"
 
 // declare sends a record that runs eight times, every three seconds.
-func (c *idCluster) declare(p *partition.Partition, value string) *progress.Ack {
+func (c *idCluster) declare(p *partition.Partition, key []byte, value string) *progress.Ack {
 	now := clock.ToMs(time.Now())
 	b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
-	c.must(nil, b.Append(batch.RecordFields{TimestampMs: now, Value: []byte(value), Headers: []batch.Header{
+	c.must(nil, b.Append(batch.RecordFields{TimestampMs: now, Key: key, Value: []byte(value), Headers: []batch.Header{
 		{Key: batch.HeaderScheduleID, Value: []byte("sync")},
 		{Key: batch.HeaderScheduleEvery, Value: []byte("3s")},
 		{Key: batch.HeaderScheduleCount, Value: []byte("8")},
@@ -30,17 +31,21 @@ func (c *idCluster) declare(p *partition.Partition, value string) *progress.Ack 
 
 // The edit is committed in its partition, but does not reach the old one for 15 seconds.
 func TestAnEditInAnotherPartitionDeliversEachRunOnce(t *testing.T) {
-	for _, failsOver := range []bool{false, true} {
+	for i := range 4 {
+		failsOver, key, want := i%2 == 1, []byte(nil), []batch.Offset{8, 0}
+		if i >= 2 { // Only another key moves the series.
+			key, want = []byte("other"), []batch.Offset{0, 8}
+		}
 		withIDs(t, func(c *idCluster) {
 			from, to := c.led[0][0], c.led[1][0]
-			c.offsetOf(c.declare(from, "old"))
+			c.offsetOf(c.declare(from, nil, "old"))
 			c.intercept(func(frame []byte) []byte {
 				if bytes.Contains(frame, []byte(propagationVerb)) {
 					return nil
 				}
 				return frame
 			})
-			c.declare(to, "new")
+			c.declare(to, key, "new")
 			c.advance(time.Second)
 			if failsOver {
 				c.stop(c.brokers[0])
@@ -48,7 +53,7 @@ func TestAnEditInAnotherPartitionDeliversEachRunOnce(t *testing.T) {
 			}
 			c.advance(15 * time.Second)
 			c.intercept(nil)
-			c.advance(15 * time.Second)
+			c.advance(35 * time.Second)
 			c.awaitInSync(c.brokers...)
 			var runs []batch.Offset
 			m := c.brokers[2].m
@@ -57,8 +62,8 @@ func TestAnEditInAnotherPartitionDeliversEachRunOnce(t *testing.T) {
 				c.must(nil, err)
 				runs = append(runs, p.LogEnd())
 			}
-			if runs[0] != 0 || runs[1] != 8 {
-				t.Errorf("with failover %v, the old and the new record have had %d runs", failsOver, runs)
+			if !slices.Equal(runs, want) {
+				t.Errorf("with failover %v and the key %q, the partitions have had %d runs", failsOver, key, runs)
 			}
 		})
 	}

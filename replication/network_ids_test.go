@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/recordid"
@@ -246,8 +247,12 @@ func TestRecurringRecordOnAnotherBrokerIsWarnedOf(t *testing.T) {
 			return fmt.Sprint(r.Warnings)
 		}
 		send(0, batch.HeaderScheduleEvery)
-		if got := send(1, batch.HeaderScheduleEvery); !strings.Contains(got, "has moved") {
+		if got := send(1, batch.HeaderScheduleEvery); got != "[]" {
 			t.Errorf("a changed declaration has the warnings %s", got)
+		}
+		page, err := c.brokers[2].m.ListPending(c.t.Context(), pending.Filter{Topic: "t", Partition: -1, Limit: 9})
+		if err != nil || len(page.Records) != 1 || page.Records[0].Partition != c.led[0][0].Index() {
+			t.Errorf("the acknowledged edit has left %+v: %v", page.Records, err)
 		}
 		if got := send(2, batch.HeaderScheduleDelay); !strings.Contains(got, "schedule trigger") {
 			t.Errorf("a single record has the warnings %s", got)

@@ -22,12 +22,8 @@ func TestTraceHeadersAreNoContent(t *testing.T) {
 		}
 	}
 	r := n.sendAcked(1, "job", everyMinute, scheduleID, "traceparent=1", "tenant=7", "chronos-schedule-overlap=skip")
-	if want := []progress.Move{{ID: "reminder-7", From: 0, HasPolicy: true}}; n.job().Partition != 1 ||
-		!slices.Equal(r.Moves, want) || !strings.Contains(fmt.Sprint(r.Warnings), "from partition 0") {
-		t.Errorf("a changed declaration has the result %+v", r)
-	}
-	if r := n.sendAcked(1, "other", everyMinute, scheduleID); r.Warnings != nil {
-		t.Errorf("a declaration in the same partition has the warnings %q", r.Warnings)
+	if job := n.job(); job.Position == before.Position || r.Warnings != nil {
+		t.Errorf("after a changed declaration the record is %+v, and the warnings are %q", job, r.Warnings)
 	}
 }
 

@@ -37,7 +37,9 @@ func TestAnEditNeitherRepeatsNorSkipsARun(t *testing.T) {
 		{"every=61h", "every=60h", 61, 0},
 		{"every=1d", "every=7d;tz=Asia/Tokyo", 72, 0},
 		{"every=1d;count=5", "every=2h;count=5", 62, 3},
-		{"every=1d;count=5", "every=1d;count=5;delay=1h", 61, 5},
+		{"every=1d;count=5", "every=1d;count=5;delay=1h", 72, 3},
+		{"every=1d;count=5", "every=2h;count=5;delay=0", 62, 3},
+		{"every=1d;count=5", "every=7d;count=4;tz=Asia/Tokyo;delay=1h", 72, 2},
 	} {
 		for _, door := range []string{"same partition", "other partition", "transaction"} {
 			t.Run(fmt.Sprint(c.before, " to ", c.after, " in ", door), func(t *testing.T) {

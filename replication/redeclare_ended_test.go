@@ -118,8 +118,11 @@ func TestAnEditCountsTheRunsOfItsSeries(t *testing.T) {
 		{"every=1h;count=3", "every=1h;count=2", 0},
 		{"every=1h;count=3", "every=2h;count=3", 0},
 		{"every=1h;count=3", "every=1h;count=3;until=+99h", 0},
-		{"every=1h;count=3", "every=2h;count=2", 2},
-		{"every=1h;count=3", "every=1h;count=3;ts=+5h", 3},
+		{"every=1h;count=3", "every=2h;count=2", 0},
+		{"every=1h;count=3", "every=2h;count=4", 1},
+		{"every=1h;count=3", "every=1h;count=3;delay=0", 0},
+		{"every=1h;until=+3h30m", "every=1h;ts=+3h15m;until=+3h30m", 0},
+		{"every=1h;count=3", "every=1h;count=3;ts=+5h", 0},
 		{"every=1h;ts=+1h;count=3", "every=1h;ts=+1h;count=4", 1},
 		{"every=1h;ts=+1h;until=+3h30m", "every=1h;ts=+1h;until=+5h30m", 2},
 		{"cron=0 * * * *;count=3", "cron=0 * * * *;count=4", 1},
@@ -127,8 +130,9 @@ func TestAnEditCountsTheRunsOfItsSeries(t *testing.T) {
 		// These records are still pending.
 		{"every=1h;count=5", "every=1h;count=2", 0},
 		{"every=1h;count=5", "every=2h;count=5", 2},
-		{"every=1h;count=5", "every=2h;count=2", 2},
-		{"every=1h;count=5", "cron=0 * * * *;count=4", 4},
+		{"every=1h;count=5", "every=2h;count=2", 0},
+		{"every=1h;count=5", "every=1h;ts=+5h;count=5", 2},
+		{"every=1h;count=5", "cron=0 * * * *;count=4", 1},
 		{"cron=0 * * * *", "cron=30 * * * *;until=+1h", 0},
 		{"every=1h", "every=3h;ts=+2h;until=+2h", 0},
 	} {
@@ -148,6 +152,15 @@ func TestAnEditCountsTheRunsOfItsSeries(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestAHigherCountWithoutTimeForARunIsAccepted(t *testing.T) {
+	p := startProgram(t, 1)
+	p.declare(0, "every=1h;count=1")
+	p.pass(1)
+	if got := p.declare(0, "every=1h;count=5;until=+1h30m"); !strings.Contains(got, partition.OverWarning) {
+		t.Errorf("the warnings are %s", got)
 	}
 }
 
@@ -299,7 +312,7 @@ func TestABatchActsLikeItsRecordsOneByOne(t *testing.T) {
 	}{
 		{[]string{rule, "", "every=1h;count=5", ""}, 5, 5},
 		{[]string{"every=1h;ts=+1h;count=6", "", "every=1h;count=7", ""}, 7, 7},
-		{[]string{"every=1h;count=6", "", "every=1h;ts=+1h;count=7", ""}, 10, 12}, // a new timetable and count
+		{[]string{"every=1h;count=6", "", "every=1h;ts=+1h;count=7", ""}, 7, 7},
 		{[]string{"every=1h;ts=+30m;count=5", "", "every=1h;ts=+40m;count=5", ""}, 5, 5},
 		{[]string{"every=1h;count=6", "", "every=1h;count=9", "m-1"}, 6, 6},
 		{[]string{"every=1h;count=6", "m-2", "every=1h;count=9", "m-2"}, 6, 6},
@@ -307,8 +320,8 @@ func TestABatchActsLikeItsRecordsOneByOne(t *testing.T) {
 		{[]string{"delay=1h", "m-1", rule, ""}, 5, 5},
 		{[]string{"every=1h;count=2", "", "every=1h;count=6", ""}, 6, 6},
 		{[]string{"every=1h;count=6", "", "every=1h;count=2", ""}, 3, 5},
-		{[]string{"every=2h;count=2", "", "every=1h;count=5", ""}, 8, 10},
-		{[]string{"every=1h;ts=+7h;count=1", "", "every=1h;count=2", ""}, 5, 7},
+		{[]string{"every=2h;count=2", "", "every=1h;count=5", ""}, 5, 5},
+		{[]string{"every=1h;ts=+7h;count=1", "", "every=1h;count=2", ""}, 3, 5},
 		{[]string{"delay=1h", "", rule, ""}, 8, 10},
 	} {
 		for hours, want := range map[int]int{3: c.pending, 5: c.ofEnded} {
@@ -316,7 +329,7 @@ func TestABatchActsLikeItsRecordsOneByOne(t *testing.T) {
 				t.Run(fmt.Sprint(c.sent, hours, size), func(t *testing.T) {
 					p := startProgram(t, 2)
 					p.declareTogether(rule, "m-1")
-					p.declare(1, "every=1h;ts=+1h;count=5;overlap=wait") // The record moves.
+					p.declare(1, "every=1h;ts=+1h;count=5;overlap=wait")
 					p.pass(hours)
 					for some := range slices.Chunk(c.sent, size) {
 						p.declareTogether(some...)
@@ -350,13 +363,20 @@ func TestADuplicateEditEndsNoRecordOfItsBatch(t *testing.T) {
 	p.wantRuns(5)
 }
 
-func TestADelayThatRestartsACountIsWarnedOf(t *testing.T) {
-	p := startProgram(t, 1)
-	for i := range 3 {
-		if got := p.declare(0, "every=1h;delay=1h;count=2"); strings.Contains(got, "starts afresh") != (i > 0) {
-			t.Errorf("declaration %d has the warnings %s", i, got)
+func TestADelaySetsOnlyTheFirstRun(t *testing.T) {
+	for _, isInTxn := range []bool{false, true} {
+		for rule, want := range map[string]int{"delay=10m": 4, "delay=50m": 4, "delay=0;count=2": 2} {
+			p := startProgram(t, 2)
+			for start := range int32(8) {
+				if isInTxn {
+					p.declareInTxn("every=1h;" + rule)
+				} else {
+					p.declare(start%2, "every=1h;"+rule)
+				}
+				p.advance(30 * time.Minute)
+			}
+			p.wantRuns(want)
 		}
-		p.pass(i + 1)
 	}
 }
 

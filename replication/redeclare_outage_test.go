@@ -121,9 +121,9 @@ func TestTheReturnOfAPartitionMergesItsRecords(t *testing.T) {
 		{"every=1h;count=4", "every=1h;count=4", 0, 4},
 		{"every=1h;count=3", "every=1h;count=3", 0, 3},
 		{"every=1h;count=3", "every=1h;count=5", 0, 5},
-		{"every=1h;count=4", "every=2h;count=2", 0, 5},
-		{"every=1h;count=4", "every=1h;count=4;delay=1h", 0, 7},
-		{"every=1h;count=3", "every=1h;count=3;ts=+4h", 2, 6},
+		{"every=1h;count=4", "every=2h;count=2", 0, 3},
+		{"every=1h;count=4", "every=1h;count=4;delay=1h", 0, 4},
+		{"every=1h;count=3", "every=1h;count=3;ts=+4h", 2, 5},
 		{"every=1h", "every=1h", 0, 9},
 		{"cron=0 * * * *", "every=2h", 0, 6},
 	} {

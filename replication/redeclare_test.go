@@ -121,8 +121,8 @@ func TestAPropagationDoesNotRestartTheJobOfADeclaration(t *testing.T) {
 	n.advance(time.Second)
 	n.sendTo(0, "new", everyMinute, scheduleID)
 	n.sendAcked(1, "new", everyMinute, scheduleID)
-	if n.job().Due != want || n.job().Partition != 0 {
-		t.Errorf("the job is %+v, want it due at %d in partition 0", n.job(), want)
+	if n.job().Due != want || n.job().Partition != 1 {
+		t.Errorf("the job is %+v, want it due at %d in partition 1", n.job(), want)
 	}
 }
 

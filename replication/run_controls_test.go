@@ -139,7 +139,7 @@ func TestTransactionKeepsAJobPaused(t *testing.T) {
 	n.sendInTxn(1, n.txnWithHeaders(5, 0, headers(batch.HeaderScheduleEvery, "2m", batch.HeaderScheduleID, "job")))
 	n.commitIn(1)
 	n.idle()
-	if !n.job().Paused || n.job().Partition != 1 {
+	if !n.job().Paused || n.job().Every != 2*time.Minute {
 		t.Errorf("the job is %+v", n.job())
 	}
 }
@@ -239,7 +239,7 @@ func TestJobStaysPausedThroughTheOutageOfAnotherPartition(t *testing.T) {
 		n.wantRefusedIDs(index, 2, everyMinute, "chronos-schedule-id=job")
 		n.restart()
 		n.sendAcked(index, "new", everyMinute, "chronos-schedule-id=job")
-		if !n.job().Paused || n.job().Partition != index {
+		if !n.job().Paused || n.job().Created != clock.ToMs(n.clock.Now()) {
 			t.Errorf("after a declaration in partition %d, the job is %+v", index, n.job())
 		}
 	}

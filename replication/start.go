@@ -248,7 +248,8 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		RequestHoldCheck: m.holdChecker.request,
 		CommitOnce:       m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, Jobs: task.NewGroup(),
-		Queues: partition.NewQueues(m.o.ServesQueues),
+		Queues:   partition.NewQueues(m.o.ServesQueues),
+		Supports: func(f metadata.Feature) bool { return m.store.Image().Supports(f) },
 	}
 }
 

@@ -77,6 +77,9 @@ func (s *Schedule) classify(
 			return r, verdictFence, nil
 		}
 	}
+	if options.Home != nil { // A failure has kept the edit's leader from sending it there.
+		s.step.holds.put(r.id, hold{isStored: s.step.holds.byID[r.id].isStored})
+	}
 	if e.Flags.Has(entry.Recurs) && s.step.holds.has(r.id) {
 		r.until = untilHoldEnds
 		return r, verdictFence, nil
@@ -95,7 +98,7 @@ func (s *Schedule) classify(
 func (s *Schedule) scheduledFor(e entry.Entry, d *staging.Decision) (UnixMs, error) {
 	switch {
 	case e.Occurrence == 0 && (!e.Flags.Has(entry.Moved) || !e.Flags.Has(entry.Recurs)):
-		return d.Due, nil
+		return d.Scheduled(0, d.DeliverFrom()), nil
 	case !e.Flags.Has(entry.Moved):
 		return e.Due, nil
 	}

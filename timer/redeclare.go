@@ -13,9 +13,9 @@ import (
 
 // This file compares new declarations with the pending and the ended recurring records. A
 // declaration is a produced recurring record with a schedule ID, and a run is one delivery of a
-// recurring record. A declaration continues the record with its ID, unless it names a new first
-// run; see staging/edit.go. If it differs, the new record replaces the old one and delivers the
-// next run. Until then, a hold keeps the old record from delivering that run.
+// recurring record. A declaration continues the record with its ID; see staging/edit.go. If it
+// differs, the new record replaces the old one and delivers the next run. Until then, a hold keeps
+// the old record from delivering that run.
 
 // lookupsPerLock is the number of records read per acquisition of the step lock (Schedule.step).
 // Deliveries wait while that lock is held.
@@ -135,21 +135,20 @@ func (s *Schedule) resume(
 		return running, err
 	}
 	earlier, isPaused, now := declarationOf(&r), e.Flags.Has(entry.Paused), s.wall()
-	if earlier == nil || !d.WantsState && !d.Edits(*earlier, now) {
-		return staging.Running{
-			Restarts: true, IsPaused: isPaused, HadCount: options.Recur.Count > 0,
-			Appended: r.Decision.Appended,
-		}, nil
+	if earlier == nil || !d.WantsState && !d.Edits(*earlier) {
+		return staging.Running{Restarts: true, IsPaused: isPaused, Appended: r.Decision.Appended}, nil
 	}
 	scheduled, err := s.scheduledFor(e, &r.Decision)
 	if err != nil {
 		return running, err
 	}
-	if r.Decision.DueOf(e) != e.Due {
-		e.Flags &^= entry.Moved // At most a pause has set the flag.
-	}
+	e.Due = r.Decision.DueOf(e) // For a first due time in the past, e.Due was the append time.
 	next, hasNext := s.nextRun(e, scheduled, options.Recur)
-	if !d.WantsState && d.Continues(*earlier) && (d.HasContentOf(*earlier) || !hasNext) {
+	isSame := !d.WantsState && d.Continues(*earlier) && (d.HasContentOf(*earlier) || !hasNext)
+	if d.Adopts {
+		isSame = !isSame || options.Home == nil
+	}
+	if isSame {
 		return staging.Running{IsSame: true, HasEnded: !hasNext}, nil // No hold is needed.
 	}
 	if s.step.inFlight[e.Position] != nil { // A crash could still lose that run.
@@ -161,12 +160,15 @@ func (s *Schedule) resume(
 		return running, nil
 	}
 	s.hold(id)
-	return d.Resume(*earlier, staging.Running{
+	running = staging.Running{
 		Due: max(next.Due, 0), Left: max(options.Recur.Count-int32(next.Occurrence), 0),
 		Cron: options.Recur.Cron, Tz: options.Recur.Tz, Jitter: options.Recur.Jitter,
-		IsMoved:  e.Flags.Has(entry.Moved) && next.Occurrence == e.Occurrence && e.Due != scheduled,
-		IsPaused: isPaused, Appended: r.Decision.Appended,
-	}, now), nil
+		IsPaused: isPaused, Appended: r.Decision.Appended, Home: options.Home,
+	}
+	if next.Occurrence == e.Occurrence && e.Due != scheduled {
+		running.IsMoved, running.Scheduled = true, scheduled
+	}
+	return d.Resume(*earlier, running, now), nil
 }
 
 // nextRun returns the first run of a recurring record that is not in the partition log yet. ok is
@@ -177,9 +179,6 @@ func (s *Schedule) nextRun(
 	next = e.Key
 	flight, d := s.step.inFlight[e.Position], s.step.deferred.committed(e.Position)
 	if flight == nil && d == nil && !e.Flags.Has(entry.Committed) {
-		if !e.Flags.Has(entry.Moved) {
-			next.Due = scheduled // For a first due time in the past, e.Due is the append time.
-		}
 		return next, true
 	}
 	delivered := s.wall()

@@ -51,8 +51,10 @@ func testCommandsByID(t *testing.T, historyMs int) {
 		"dead": "is dead", "retrying": "waits for a retry", "running": "is running", "ready": "waits for a worker",
 	} {
 		s.await("GET /v1/schedules/history?id="+id, `"fate":"`+id+`"`)
+		want("!schedule move --in 1h --http "+s.server.http+" --topic mails --id "+id, "add it again")
+		now := map[string]string{"dead": "!", "retrying": "!"}[id] + "schedule now"
 		for _, command := range []string{
-			"schedule move --in 1h", "schedule now", "schedule now --dry-run", "schedule list", "schedule history",
+			"!schedule move --in 1h", now, "schedule now --dry-run", "schedule list", "schedule history",
 			"!schedule pause", "!schedule resume", "!schedule trigger",
 		} {
 			want(command+" --http "+s.server.http+" --topic mails --id "+id, "its job in queue mails "+state)

@@ -134,14 +134,13 @@ func TestClientThatBreaksAControlIsReported(t *testing.T) {
 			s.enqueue("jobs", numbered(20), byCRC, kgo.ClientID("odd"))
 			s.enqueue("jobs", numbered(20))
 		}},
-		"unique":  {"--unique --partitions 2", "one schedule ID", func(s queueSession) { scatter(s, "jobs", "", "id=a", "delay=0") }},
-		"overlap": {"", "one schedule ID", func(s queueSession) { scatter(s, "jobs", "x", "id=a", "every=1h", "overlap=skip") }},
+		"unique": {"--unique --partitions 2", "one schedule ID", func(s queueSession) { scatter(s, "jobs", "", "id=a", "delay=0") }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newQueueSession(t)
 			s.expect("queue create jobs "+c.flags, "queue create harmless", "queue create unchanged --unique --partitions 2")
 			scatter(s, "harmless", "x", "id=a", "delay=0")
-			scatter(s, "harmless", "x", "id=b", "every=1h")
+			scatter(s, "harmless", "x", "id=b", "every=1h", "overlap=skip")
 			scatter(s, "unchanged", "", "id=a", "every=1h", "overlap=skip")
 			c.breakIt(s)
 			s.await("GET /health/details", "in topic jobs")

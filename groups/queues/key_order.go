@@ -15,7 +15,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // This file samples the keys that clients produce to queues that order or limit keys, and the
@@ -123,22 +122,6 @@ func (n *Node) SampleKeys(t *metadata.Topic, index int32, b batch.Batch, clientI
 	}
 }
 
-// SampleMove enters both partitions of a recurring record that a client has moved to index.
-func (n *Node) SampleMove(topic string, index int32, m progress.Move, clientID, user string) {
-	t := n.o.Replicas.Image().Topic(topic)
-	if _, isUnique := n.samples(topic); t == nil || !isUnique && !m.HasPolicy {
-		return
-	}
-	n.sample(t, clientID, user, 0, func(partitions int32) (_, ids []keyorder.Placement) {
-		// The lowest hash keeps the evidence in a sample that is full.
-		at := keyorder.PlaceID([]byte(m.ID), index, partitions)
-		at.Hash, at.Matches = 0, 0
-		from := at
-		from.Partition = m.From
-		return nil, []keyorder.Placement{from, at}
-	})
-}
-
 // sample adds the results of place to a client's sample, unless the round has enough of them.
 func (n *Node) sample(
 	t *metadata.Topic, clientID, user string, bytes int,
@@ -181,8 +164,8 @@ func (w *keyWatch) admit(pair sampledPair, partitions int32, bytes int) *takenSa
 }
 
 // eachJob visits the first records of a batch. It leaves out cancellations, which are no jobs and
-// may be in any partition. It omits the ID of a recurring record, because the partition that
-// receives an unchanged declaration drops it.
+// may be in any partition. It omits the ID of a recurring record, because a series keeps
+// its partition wherever it is declared.
 func eachJob(raw batch.Batch, visit func(key, id []byte)) {
 	var reader batch.Reader
 	defer reader.Close()

@@ -6,13 +6,10 @@ import "slices"
 // its remaining count. The model cannot know which deliveries were in flight at that time, so it
 // allows each possible outcome.
 
-// mayContinue is called when r replaces earlier. Unless r names a new first run, it records that r
-// may inherit from earlier.
+// mayContinue is called when r replaces earlier, and records that r may inherit from it. Neither a
+// delay nor a new first time begins another series.
 func (r *Record) mayContinue(earlier *Record) {
-	isLongAgo := slices.ContainsFunc(r.batch.appended,
-		func(at int64) bool { return r.DueMs+r.EveryMs <= at })
-	isEdit := !r.HasDelay && (r.DueMs == 0 || r.DueMs == earlier.DueMs || isLongAgo)
-	if isEdit && r.recurs() && earlier.recurs() && !slices.Contains(r.continues, earlier) {
+	if r.recurs() && earlier.recurs() && !slices.Contains(r.continues, earlier) {
 		r.continues = append(r.continues, earlier)
 	}
 }
@@ -26,12 +23,16 @@ func (r *Record) inherit() error {
 	r.mayEnd = r.mayEnd || isOver
 	for _, earlier := range r.continues {
 		r.mayEnd = r.mayEnd || r.Count > 0 && earlier.Count > 0 && r.earlierRuns() >= r.Count
-		if r.DueMs != 0 && (r.DueMs != earlier.DueMs || r.EveryMs != earlier.EveryMs) {
-			for _, at := range r.batch.appended { // It may go on with its first run that is ahead.
+		for _, at := range r.batch.appended {
+			if r.HasDelay { // An edit ignores its delay.
+				r.times = with(r.times, at+r.EveryMs)
+			} else if r.DueMs != 0 && r.DueMs <= at { // It may go on with its first run that is ahead.
 				ahead := NextEvery(r.DueMs, r.EveryMs, at)
 				r.times, r.mayEnd = with(r.times, ahead), r.mayEnd || r.UntilMs > 0 && ahead > r.UntilMs
 			}
-			continue
+		}
+		if r.DueMs != 0 && (r.EveryMs != earlier.EveryMs || (r.DueMs-earlier.DueMs)%r.EveryMs != 0) {
+			continue // The first time gives it other runs.
 		}
 		for _, due := range earlier.dues() {
 			r.times = with(r.times, due)

@@ -417,6 +417,15 @@ func (p *planner) recordResult(i int32, r *schedulemodel.Record, verb pending.Op
 	}
 	switch {
 	case result.Reason == "full":
+	case result.IsRefused:
+		if r.ExpireMs == 0 || max(due, p.now()) < r.ExpireMs {
+			p.noError(fmt.Errorf("a move to %d is refused, and the record expires at %d", due, r.ExpireMs))
+		}
+		if lost { // The first attempt was earlier, and may have succeeded.
+			r.PerhapsMoved(occurrence, p.moment())
+		}
+	case result.Done && verb != pending.Cancel && r.ExpireMs != 0 && due >= r.ExpireMs:
+		p.noError(fmt.Errorf("a record that expires at %d was moved to %d", r.ExpireMs, due))
 	case result.Done && verb == pending.Cancel:
 		p.models[i].Cancelled(r, end)
 		p.totals[operatorCommands]++

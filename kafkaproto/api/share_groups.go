@@ -16,7 +16,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
-	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // Shares is the part of share groups that runs on the partition leaders.
@@ -43,8 +42,6 @@ type Shares interface {
 	HTTPWorkers(group string) int
 	// SampleKeys sees each produced batch before it is validated, and must not keep it.
 	SampleKeys(t *metadata.Topic, partition int32, b batch.Batch, clientID, principal string)
-	// SampleMove sees each recurring record that an accepted batch has taken from another partition.
-	SampleMove(topic string, partition int32, m progress.Move, clientID, principal string)
 }
 
 // ShareGroupHeartbeat (key 76) keeps a share group member (KIP-932) alive, updates its subscription

@@ -11,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // Shares is a fake api.Shares that rejects every session. Share sessions are tested against a real
@@ -93,9 +92,6 @@ func (Shares) FindStarts(context.Context, string, []share.Partition) []groups.Sh
 
 // SampleKeys does nothing.
 func (Shares) SampleKeys(*metadata.Topic, int32, batch.Batch, string, string) {}
-
-// SampleMove does nothing.
-func (Shares) SampleMove(string, int32, progress.Move, string, string) {}
 
 // HTTPWorkers implements api.Shares.
 func (Shares) HTTPWorkers(string) int { return 0 }

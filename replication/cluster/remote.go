@@ -35,6 +35,12 @@ type (
 		Partition int32             `json:"Partition"`
 		Commands  []staging.Command `json:"Commands"`
 	}
+	// adoptRequest has edited recurring records, as they are staged, for the partition of their series.
+	adoptRequest struct {
+		Topic     metadata.TopicID `json:"topic"`
+		Partition int32            `json:"partition"`
+		Records   [][]byte         `json:"records"`
+	}
 	// releaseRequest identifies scheduled records that a transaction has staged in a partition.
 	releaseRequest struct {
 		Topic    metadata.TopicID      `json:"Topic"`
@@ -53,6 +59,8 @@ var (
 	}
 	applyMethod   = Method[applyRequest, struct{}]{Name: "end names", CheckRequest: validApply}
 	releaseMethod = Method[releaseRequest, struct{}]{Name: "release", CheckRequest: validRelease}
+	// adoptMethod needs metadata.FeatureInheritingEdits. The partition checks the records.
+	adoptMethod = Method[adoptRequest, struct{}]{Name: "adopt recurring records"}
 )
 
 // serveRemote registers the RPCs that partitions in other Raft groups call.
@@ -72,6 +80,13 @@ func (b *Broker) serveRemote() {
 		p, err := b.LeaderPartition(q.Topic, q.Partition)
 		if err == nil {
 			err = p.ApplyRemote(ctx, q.Commands)
+		}
+		return struct{}{}, err
+	})
+	adoptMethod.Serve(b, func(ctx context.Context, q *adoptRequest) (struct{}, error) {
+		p, err := b.LeaderPartition(q.Topic, q.Partition)
+		if err == nil {
+			err = p.Adopt(ctx, q.Records)
 		}
 		return struct{}{}, err
 	})
@@ -183,6 +198,16 @@ func (r *remote) ApplyRemote(
 		_, callErr := c.Wait(ctx)
 		err = errors.Join(err, callErr)
 	}
+	return err
+}
+
+// Adopt implements partition.RemotePartitions.
+func (r *remote) Adopt(ctx context.Context, index int32, stored [][]byte) error {
+	if int(index) >= len(r.topic.Partitions) {
+		return fmt.Errorf("this broker does not know partition %d yet", index)
+	}
+	leader := r.b.View().LeaderOf(r.topic, index).Node
+	_, err := adoptMethod.At(ctx, r.b.peers, leader, &adoptRequest{r.topic.ID, index, stored})
 	return err
 }
 

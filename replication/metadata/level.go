@@ -24,6 +24,10 @@ type Feature struct {
 // "keep row" and "complete jobs" to the staging log, and share.Span.SparedBelow.
 var FeatureEndedJobs = Feature{7, "ending jobs for all share groups"}
 
+// FeatureInheritingEdits lets an edited recurring record store the partition of its series, and the
+// time from which its next run was moved.
+var FeatureInheritingEdits = Feature{7, "keeping an edited recurring record in its partition"}
+
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }
 

@@ -14,8 +14,7 @@ import (
 )
 
 // This file tells a producer that a declaration has no effect. It also warns of effects on a
-// recurring record that are seldom intended: a single record or an edit ends it, or a declaration
-// restarts its count or moves it to another partition.
+// recurring record that are seldom intended: a single record or an edit ends it.
 
 // The commands recognize the messages by these parts.
 const (
@@ -28,9 +27,6 @@ const (
 	OverWarning = " has ended, so this declaration has no effect"
 	EndsWarning = " ends, because its new count or end time leaves no run"
 )
-
-const restartWarning = "starts afresh and counts its runs anew, because it has a delay or a new " +
-	"first time: to declare it at each start, give it a fixed first time, or none"
 
 // recurringWaitMax bounds the time that a batch waits for the index only for the sake of a warning.
 const recurringWaitMax = time.Second
@@ -94,41 +90,21 @@ func (st *appendState) describeRecurring(r *progress.AppendResult) {
 	for _, id := range st.effects.Unchanged {
 		r.Notices = append(r.Notices, fmt.Sprintf("the declaration of %q"+UnchangedNotice, id))
 	}
-	if len(n.Recurring) == 0 && len(n.Running) == 0 {
+	if len(n.Recurring) == 0 {
 		return
 	}
-	// Duplicates and unchanged declarations are not staged with their IDs, and replace nothing.
+	// Duplicates are not staged with their IDs, and replace nothing.
 	staged := slices.Sorted(slices.Values(st.stagedIDs))
 	for _, id := range n.Scheduled {
+		_, recurs := n.Recurring[id]
 		_, isStaged := slices.BinarySearch(staged, staging.HashIDString(id))
-		ends := slices.Contains(st.effects.Ended, id) || slices.Contains(st.effects.Over, id)
-		if isStaged && !ends && !n.Running[id].Ends && len(r.Warnings) < warningsMax {
-			st.describeReplacement(r, id)
+		isSingle := n.Declarations[id].Rule == "" && !slices.Contains(n.Cancelled, id) &&
+			!slices.Contains(st.effects.Ended, id) && !slices.Contains(st.effects.Over, id)
+		if recurs && isStaged && isSingle && len(r.Warnings) < warningsMax {
+			r.Warnings = append(r.Warnings, fmt.Sprintf(RecurringWarning+"%q ends, because a single "+
+				"record with its schedule ID replaces it: to keep it, declare it again, and add a run with "+
+				"chronos schedule trigger or POST /v1/schedules/trigger", id))
 		}
-	}
-}
-
-// describeReplacement adds the warnings about a record that becomes pending.
-func (st *appendState) describeReplacement(r *progress.AppendResult, id string) {
-	n := &st.scheduleIDs
-	warn := func(format string, args ...any) {
-		subject := fmt.Sprintf(RecurringWarning+"%q ", id)
-		r.Warnings = append(r.Warnings, subject+fmt.Sprintf(format, args...))
-	}
-	from, recurs := n.Recurring[id]
-	hasPolicy, shouldStay := n.ShouldStay[id]
-	switch isSingle := n.Declarations[id].Rule == ""; {
-	case !recurs:
-	case isSingle && !slices.Contains(n.Cancelled, id):
-		warn("ends, because a single record with its schedule ID replaces it: to keep it, declare it " +
-			"again, and add a run with chronos schedule trigger or POST /v1/schedules/trigger")
-	case !isSingle && shouldStay && !st.txnStaged: // Only a commit compares declarations.
-		r.Moves = append(r.Moves, progress.Move{ID: id, From: from, HasPolicy: hasPolicy})
-		warn("has moved here from partition %d, so its next run can overlap with an unfinished one "+
-			"there: always declare it with the same key or partition", from)
-	}
-	if slices.Contains(st.effects.Restarted, id) {
-		warn("%s", restartWarning)
 	}
 }
 
@@ -149,13 +125,5 @@ func (p *Partition) logEnded(effects *staging.Effects) {
 	if all := endWarnings(effects); len(all) > 0 {
 		p.Logger().Warn("a transaction ends a recurring record, or declares one that has ended",
 			zap.String("warning", all[0]))
-	}
-}
-
-// logRestarted is like logEnded, for a declaration that discards a count of runs.
-func (p *Partition) logRestarted(effects *staging.Effects) {
-	if len(effects.Restarted) > 0 {
-		p.Logger().Warn("a transaction starts a recurring record afresh", zap.String("warning",
-			fmt.Sprintf(RecurringWarning+"%q "+restartWarning, effects.Restarted[0])))
 	}
 }

@@ -35,7 +35,7 @@ func (p *Partition) CheckHolds(quit <-chan struct{}) error {
 	ids, err := p.Schedule().StaleHolds(ctx)
 	for part := range slices.Chunk(ids, holdsPerCheck) {
 		if err == nil {
-			err = p.releaseHolds(ctx, part)
+			err = cmp.Or(p.SendHome(ctx, part), p.releaseHolds(ctx, part))
 		}
 	}
 	if err != nil && p.IsLeader() && !p.closed.Load() {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -72,21 +71,19 @@ func (p *Partition) merge(
 	if err != nil {
 		return err
 	}
-	own, missed, err := r.MergeQueries()
+	own, err := r.MergeQuery()
 	if err != nil {
 		return err
 	}
-	ask := func(d staging.Declaration) *recordid.Declared {
-		return &recordid.Declared{
-			IDs: []string{id}, Declarations: []staging.Declaration{d}, From: &p.index,
-		}
+	q := &recordid.Declared{
+		IDs: []string{id}, Declarations: []staging.Declaration{own}, From: &p.index,
 	}
 	here := &recordid.Continued{Jobs: map[int][]staging.Running{}}
-	err = p.addContinued(ctx, ask(own), here)
+	err = p.addContinued(ctx, q, here)
 	if err != nil || len(here.Jobs[0]) == 0 || !here.Jobs[0][0].IsHeld() {
 		return err
 	}
-	responses, err := p.broadcastDeclared(ctx, header, ask(missed))
+	responses, err := p.broadcastDeclared(ctx, header, q)
 	if err != nil {
 		return err
 	}
@@ -99,7 +96,7 @@ func (p *Partition) merge(
 	}
 	now := clock.ToMs(p.node.Clock.Now())
 	job := own.Merge(here.Jobs[0][0], found, now)
-	err = p.restage(&r, st.epoch, staging.Commit{
+	err = p.restage([]staging.Record{r}, st.epoch, staging.Commit{
 		Now: now, FindSuperseded: recordid.RefsOf(st.scheduleIDs.Superseded), IsLookedUp: true,
 		Running: map[string]staging.Running{id: job},
 	})
@@ -110,22 +107,5 @@ func (p *Partition) merge(
 		p.Logger().Info("a recurring record has replaced the one in a partition that was offline",
 			zap.String("id", id), zap.Int32("runs_left", job.Left), zap.Bool("ended", job.Ends))
 	}
-	return err
-}
-
-// restage appends the successor of a record. The error is timer.ErrFenced if another batch has
-// replaced that meanwhile.
-func (p *Partition) restage(r *staging.Record, epoch batch.LeaderEpoch, c staging.Commit) error {
-	b, info, err := r.Restage(c)
-	if err != nil {
-		return err
-	}
-	isCurrent := func() bool { return p.LeaderEpoch() == epoch && !p.dropOvertakenLocked(c.Running) }
-	_, err = sink{p}.append(progress.Staging, b, isCurrent, func(base, end batch.Offset) {
-		p.fenceLocked(end, &info)
-		p.Schedule().ExpectRecurring(end)
-		p.mu.unapplied.Add(end, info.Pending())
-		p.queuePropagationLocked(b, base, progress.QueuedAck{WaitOffset: end})
-	})
 	return err
 }

@@ -147,6 +147,7 @@ func (p *Partition) findContinuedJobs(
 		responses, err = p.broadcastDeclared(ctx, b, q)
 	}
 	n.Continue(ids, responses)
+	p.limitInheritance(n.Running)
 	return err
 }
 
@@ -244,6 +245,7 @@ func (p *Partition) addContinued(
 	isChanged := false
 	err := s.EachContinuedJob(ctx, q.IDs, recordid.Hashes(q.IDs), q.Declarations,
 		func(i int, found staging.Running) {
+			found.Home = cmp.Or(found.Home, &p.index)
 			response.Jobs[i] = append(response.Jobs[i], found)
 			isChanged = isChanged || !found.IsSame && !found.Restarts
 			if found.IsHeld() && (q.From == nil || *q.From != p.index) {

@@ -28,6 +28,8 @@ type RemotePartitions interface {
 	Lookup(ctx context.Context, l *recordid.Lookup) ([]*recordid.LookupResult, error)
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
 	ApplyRemote(ctx context.Context, commands map[int32][]staging.Command) error
+	// Adopt calls Partition.Adopt on a partition.
+	Adopt(ctx context.Context, index int32, stored [][]byte) error
 	// Release calls Partition.ReleaseBefore on the partition that at refers to.
 	Release(producer batch.ProducerID, at staging.SupersededRef) error
 }

@@ -95,6 +95,7 @@ func (p *Partition) releaseBatch(
 	if err != nil {
 		return err
 	}
+	defer p.sendEditsHome(context.Background(), r.running)
 	defer unlock()
 	if len(r.ids) > 0 {
 		if err := p.awaitIDCapacity(context.Background()); err != nil {
@@ -185,7 +186,6 @@ func (p *Partition) prepareRelease(
 	}
 	r.running, r.state = c.Running, st
 	p.logEnded(&r.info.Effects)
-	p.logRestarted(&r.info.Effects)
 	return r, unlock, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -39,6 +40,8 @@ type Command struct {
 type Result struct {
 	Done   bool   `json:"Done"`
 	Reason string `json:"WhyNot"` // the explanation if Done is false
+	// IsRefused means that the record is still pending, and keeps its time.
+	IsRefused bool `json:"refused,omitempty"`
 }
 
 // executeTriesMax bounds the retries of a command whose record was concurrently moved, or advanced
@@ -78,13 +81,20 @@ func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 		if err != nil {
 			return Result{}, err
 		}
-		now := clock.ToMs(n.Clock().Now())
-		if e.Flags.Has(entry.Paused) && (o.Op == Now || o.Op == Move && o.Due <= now) {
-			return Result{Reason: reasonPaused}, nil
-		}
-		c, needed, err := o.toStaging(part, e, now)
+		r, _, err := read(part, e)
 		if errors.Is(err, errNoLongerPending) {
 			continue
+		}
+		if err == nil {
+			err = checkHome(ctx, part, &r)
+		}
+		if err != nil {
+			return Result{}, err
+		}
+		now := clock.ToMs(n.Clock().Now())
+		c, needed, err := o.toStaging(part, &r, now)
+		if reason := r.WhyNotDue(c.Due, now); o.Op != Cancel && err == nil && reason != "" {
+			return Result{Reason: reason, IsRefused: true}, nil
 		}
 		if err != nil || !needed {
 			return Result{Done: err == nil}, err
@@ -102,18 +112,34 @@ func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 	return Result{Reason: reasonChanged}, nil
 }
 
+// WhyNotDue returns why the record cannot be moved to due, or "". It would be dropped or skipped
+// then, and not delivered.
+func (r *Record) WhyNotDue(due, now timer.UnixMs) string {
+	switch {
+	case r.Paused && due <= now:
+		return reasonPaused
+	case r.Expire != 0 && max(due, now) >= r.Expire:
+		return "it expires at " + time.UnixMilli(int64(r.Expire)).UTC().Format(time.RFC3339Nano) +
+			", so it would be dropped; give an earlier time, or add it again with a later expiry"
+	}
+	return ""
+}
+
 // toStaging converts the command to its form in the staging log. needed is false if it would change
 // nothing.
 func (o Command) toStaging(
-	part *partition.Partition, e entry.Entry, now timer.UnixMs,
+	part *partition.Partition, r *Record, now timer.UnixMs,
 ) (c staging.Command, needed bool, err error) {
-	c = staging.Command{Op: staging.OpMove, Key: e.Key, Due: max(o.Due, now)}
+	c = staging.Command{
+		Op: staging.OpMove, Key: entry.Key{Due: r.Due, Position: r.Position}, Due: max(o.Due, now),
+		ID: []byte(r.ID),
+	}
 	switch o.Op {
 	case Cancel:
 		c.Op = staging.OpCancel
 	case Now:
 		c.Due = now
-		if e.Due <= now {
+		if r.Due <= now {
 			return c, false, nil // The record is already due.
 		}
 	case Move:
@@ -122,12 +148,10 @@ func (o Command) toStaging(
 				o.Due, o.Due.Sub(now).Milliseconds(), metadata.ConfigScheduleMaxDelay, part.Topic(),
 				maxDelay.Milliseconds())
 		}
-		if c.Due == e.Due {
+		if c.Due == r.Due {
 			return c, false, nil
 		}
 	case PauseRecord, ResumeRecord: // setPaused builds these commands.
 	}
-	r, _, err := read(part, e)
-	c.ID = []byte(r.ID)
-	return c, true, err
+	return c, true, nil
 }

@@ -25,6 +25,9 @@ func setPaused(ctx context.Context, n Node, o Command) (Result, error) {
 		if err == nil {
 			r, _, err = read(part, e)
 		}
+		if err == nil {
+			err = checkHome(ctx, part, &r)
+		}
 		switch {
 		case errors.Is(err, ErrNotPending), errors.Is(err, errNoLongerPending):
 			return Result{Reason: reasonNotPending}, nil

@@ -54,6 +54,8 @@ type Record struct {
 	Paused bool `json:"Paused,omitempty"`
 	// IsTopicPaused is set, only by Get, if the deliveries of the record's partition are paused.
 	IsTopicPaused bool `json:"IsTopicPaused,omitempty"`
+
+	home *int32 // see staging.ScheduleOptions.Home
 }
 
 // Recurs reports whether r is a recurring record.
@@ -101,7 +103,7 @@ func read(part *partition.Partition, e entry.Entry) (Record, staging.Record, err
 		Cron: options.Recur.Cron, Tz: options.Recur.Tz, Every: options.Recur.Every,
 		Count: options.Recur.Count, Overlap: options.Recur.Overlap, Jitter: options.Recur.Jitter,
 		Bytes:       int32(len(staged.Record.Key) + len(staged.Record.Value)),
-		MaxLateness: options.Recur.MaxLateness, Paused: e.Flags.Has(entry.Paused),
+		MaxLateness: options.Recur.MaxLateness, Paused: e.Flags.Has(entry.Paused), home: options.Home,
 	}
 	if options.HasExpire() {
 		r.Expire = options.Expire
@@ -117,8 +119,8 @@ func read(part *partition.Partition, e entry.Entry) (Record, staging.Record, err
 			return Record{}, staged, part.ScheduleError(err)
 		}
 		r.Scheduled = staged.Decision.Scheduled(e.Occurrence, override)
-	case e.Occurrence == 0 && staged.Decision.Due != e.Due:
-		r.Scheduled = staged.Decision.Due
+	case e.Occurrence == 0 && staged.Decision.Scheduled(0, e.Due) != e.Due:
+		r.Scheduled = staged.Decision.Scheduled(0, e.Due)
 	}
 	return r, staged, nil
 }
@@ -143,6 +145,9 @@ func Get(
 	if errors.Is(err, errNoLongerPending) {
 		err = notPending(topic, index, p)
 	}
+	if err == nil {
+		err = checkHome(context.Background(), part, &r)
+	}
 	if err != nil {
 		return Record{}, err
 	}
@@ -160,6 +165,22 @@ func Get(
 		return true
 	})
 	return r, err
+}
+
+// homeWaitMax bounds the attempt of checkHome.
+const homeWaitMax = 2 * time.Second
+
+// checkHome fails for an edited record that is on its way to the partition of its series, where a
+// command for it here would be lost. A failure may have stranded it, so checkHome sends it there.
+func checkHome(ctx context.Context, part *partition.Partition, r *Record) error {
+	if r.home == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, homeWaitMax)
+	defer cancel()
+	_ = part.SendHome(ctx, []string{r.ID}) // The position is of no use in either case.
+	return fmt.Errorf("%w: the recurring record %q is returning to partition %d after an edit; "+
+		"retry the request with its ID", ErrUnavailable, r.ID, *r.home)
 }
 
 // find returns the partition and the index entry of one pending record.

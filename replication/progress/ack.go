@@ -22,15 +22,6 @@ type AppendResult struct {
 	Warnings []string
 	// Notices are sent to a Kafka producer after the warnings. They are usual, and are not logged.
 	Notices []string
-	// Moves lists the recurring records that the batch has taken from other partitions.
-	Moves []Move
-}
-
-// Move describes a recurring record that a changed declaration has replaced in another partition.
-type Move struct {
-	ID        string
-	From      int32
-	HasPolicy bool // the declaration has an overlap policy
 }
 
 // Ack is the future result of an append. It completes when the batch is below the high watermark,

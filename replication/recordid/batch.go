@@ -33,9 +33,6 @@ type Batch struct {
 	Running      map[string]staging.Running
 	// Recurring maps a scheduled ID to the partition in which a recurring record is pending with it.
 	Recurring map[string]int32
-	// ShouldStay has the declarations that should not change their partition: those with an overlap
-	// policy, for which the value is true, and those without a key.
-	ShouldStay map[string]bool
 }
 
 // AssumeForgottenJobs lets each cancellation that has matched nothing reach the Forgetful
@@ -80,7 +77,7 @@ func OfRecords(
 	}
 	n.Scheduled = listed
 	if recurs {
-		n.Declarations, n.ShouldStay = make(staging.Declarations, len(listed)), map[string]bool{}
+		n.Declarations = make(staging.Declarations, len(listed))
 	}
 	for {
 		rec, ok, err := r.Next()
@@ -92,10 +89,6 @@ func OfRecords(
 		if err == nil && recurs {
 			rec.Headers = control.Normalize(rec.Headers, names) // It is compared with a staged record.
 			err = n.Declarations.Add(rec, &control, cfg.ScheduleHeaderTs)
-			hasPolicy := control.Overlap != batch.OverlapAllow
-			if control.Recurs() && (hasPolicy || rec.Key == nil) {
-				n.ShouldStay[string(control.ID)] = hasPolicy
-			}
 		}
 		if err != nil {
 			return n, &batch.RecordError{Index: r.Index(), Err: err}

@@ -96,6 +96,12 @@ func (d *Decision) schedule(
 		options.findVoids(p.FindVoids)
 	}
 	job, continues := p.series.next(rec, options)
+	if continues && !job.Ends {
+		c.HasDelay = false // A delay sets only the first run of a new series.
+	}
+	if job.Ends && job.HasEnded && job.Memory != nil {
+		c.HasUntil = false // A series that stays ended needs no run before its end time.
+	}
 	if !continues || job.IsRetimed || job.Ends && !job.IsSame { // An invalid rule must not end a job.
 		err = d.start(c, options, jitter, p)
 	}

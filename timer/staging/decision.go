@@ -85,7 +85,7 @@ func (d *Decision) setOptionsIn(scratch []byte, opts *ScheduleOptions) error {
 	}
 	d.options = opts.append(scratch[:0])
 	switch {
-	case opts.hasRunControl() || opts.Voids != 0:
+	case opts.hasRunControl() || opts.Voids != 0 || opts.hasInherited():
 		if len(d.options) == 0 {
 			d.options = append(d.options, 0) // An extra run may have none of the other fields.
 		}
@@ -95,8 +95,11 @@ func (d *Decision) setOptionsIn(scratch []byte, opts *ScheduleOptions) error {
 		}
 		d.options = opts.appendRunControls(owner.append(opts.Recur.appendExtension(d.options)))
 		d.version = decisionVersionControls
-		if opts.Voids != 0 {
-			d.version, d.options = decisionVersionVoids, append(d.options, byte(opts.Voids))
+		if opts.hasInherited() {
+			d.version, d.options = decisionVersionInherited, opts.appendInherited(d.options)
+		}
+		if opts.Voids != 0 || opts.hasInherited() {
+			d.version, d.options = max(d.version, decisionVersionVoids), append(d.options, byte(opts.Voids))
 		}
 	case opts.Recur.recurs() && !d.owner.IsZero():
 		d.version, d.options = decisionVersionOwned, d.owner.append(opts.Recur.appendExtension(d.options))
@@ -127,7 +130,7 @@ func (d *Decision) hasSuperseded() bool {
 
 // Voids returns ScheduleOptions.Voids, without decoding the other options.
 func (d *Decision) Voids() Voids {
-	if d.version != decisionVersionVoids || len(d.options) == 0 {
+	if d.version < decisionVersionVoids || len(d.options) == 0 {
 		return 0
 	}
 	return Voids(d.options[len(d.options)-1])
@@ -142,13 +145,14 @@ const (
 	// A decision has version 1 without schedule options, and version 2 with them. It has version 3 if
 	// its recurrence has an overlap policy, jitter or a cron extension, and version 4 if it names the
 	// owner of a recurring record. Version 5 has the options of run_controls.go, and version 6 also
-	// has Voids.
-	decisionVersion         = 1
-	decisionVersionOptions  = 2
-	decisionVersionExtended = 3
-	decisionVersionOwned    = 4
-	decisionVersionControls = 5
-	decisionVersionVoids    = 6
+	// has Voids. Version 7 adds those of inherited.go.
+	decisionVersion          = 1
+	decisionVersionOptions   = 2
+	decisionVersionExtended  = 3
+	decisionVersionOwned     = 4
+	decisionVersionControls  = 5
+	decisionVersionVoids     = 6
+	decisionVersionInherited = 7
 	// decisionBytes is the size of the fixed part at the end of the decision header. The fixed size
 	// lets a reader find the decision without parsing the record.
 	decisionBytes = 32
@@ -222,7 +226,7 @@ func decisionOf(rec []byte) (Decision, error) {
 			return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 		}
 	case decisionVersionOptions, decisionVersionExtended, decisionVersionOwned,
-		decisionVersionControls, decisionVersionVoids:
+		decisionVersionControls, decisionVersionVoids, decisionVersionInherited:
 		d.version = v[0]
 		var ok bool
 		d.options, ok = optionsBefore(rec[:at])
@@ -231,7 +235,7 @@ func decisionOf(rec []byte) (Decision, error) {
 		}
 	default:
 		return Decision{}, fmt.Errorf("%w: version %d, this server knows %d; start the version"+
-			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionVoids)
+			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionInherited)
 	}
 	if d.Action > ActionDrop || d.Flags&^flagsAll != 0 ||
 		d.Codec < compression.None || d.Codec > compression.Zstd {

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,6 +38,11 @@ type Declaration struct {
 	// WantsState is set if a batch has different records with the ID. The lookup then returns
 	// Running.Of.
 	WantsState bool `json:"wants_state,omitempty"`
+	// Key is a digest of the key, and is empty without one.
+	Key string `json:"key,omitempty"`
+	// Adopts asks for the state of the same record, if that waits for another partition. Any other
+	// pending record counts as unchanged.
+	Adopts bool `json:"adopts,omitempty"`
 }
 
 // HasContentOf reports whether two declarations have the same content, apart from trace headers and
@@ -118,6 +124,9 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 	if c.HasUntil {
 		d.Until = c.Until
 	}
+	if rec.Key != nil {
+		d.Key = hexOf(sha256.Sum256(rec.Key))
+	}
 	var err error
 	isTraced := false
 	d.Content, err = contentDigest(rec, c, timeHeader, func(name []byte) bool {
@@ -186,10 +195,6 @@ func withoutDecision(rec batch.Record, d *Decision) batch.Record {
 // if the batch has a cancellation or a single record for it.
 type Declarations map[string]Declaration
 
-// Restarting continues no job, and so can only inherit a pause. It stands for a declaration with a
-// delay.
-var Restarting = Declaration{Rule: "restart", First: entry.Never}
-
 // Changed returns d with a content that no pending record has, so that it always replaces one.
 func (d Declaration) Changed() Declaration {
 	d.Content, d.Untraced = "", ""
@@ -204,10 +209,7 @@ func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader strin
 		id = c.Cancel
 	case c.ID == nil:
 		return nil
-	case !c.Recurs():
-	case c.HasDelay:
-		d = Restarting
-	default:
+	case c.Recurs():
 		if d, err = declarationOf(rec, c, timeHeader); err != nil {
 			return err
 		}
@@ -226,8 +228,6 @@ func (d Declaration) then(next Declaration) Declaration {
 		return next
 	case d.Rule == "" || next.Rule == "":
 		next = Declaration{}
-	case d.Rule == Restarting.Rule || d.First != next.First:
-		next = Restarting
 	}
 	next.WantsState = true
 	return next.Changed()
@@ -279,14 +279,18 @@ type Running struct {
 	// Jitter is the job's jitter. Due includes its offset, unless an operator has set Due (IsMoved).
 	Jitter  Jitter `json:"jitter,omitzero"`
 	IsMoved bool   `json:"moved,omitempty"`
+	// Scheduled is the time by the rule of a run that IsMoved.
+	Scheduled UnixMs `json:"scheduled,omitempty"`
+	// Home is the partition of the series, which the new record keeps unless it ChangesKey. The
+	// accepting partition clears it if that is its own.
+	Home       *int32 `json:"home,omitempty"`
+	ChangesKey bool   `json:"changes_key,omitempty"`
 	// IsPaused is set if an operator has paused the job.
 	IsPaused bool `json:"paused,omitempty"`
-	// Restarts is set if the declaration inherits only the pause. HadCount then says that it discards
-	// a count of runs.
+	// Restarts is set if the ID has no series to continue, so that at most a pause is inherited.
 	Restarts bool `json:"restarts,omitempty"`
-	HadCount bool `json:"had_count,omitempty"`
 	// IsRetimed is set if the declaration has another timetable. With HasOwnTime, its next run is that
-	// of a new record, and it inherits only Left and the pause.
+	// of a new record without a delay, and it inherits only Left and the pause.
 	IsRetimed  bool `json:"retimed,omitempty"`
 	HasOwnTime bool `json:"own_time,omitempty"`
 	// Ends is set if the declaration's count or end time leaves no run. Memory, unless it is nil, then
@@ -317,6 +321,9 @@ func (r Running) Check() error {
 	if r.Left < 0 || r.Due < 0 || r.Due == entry.Never || len(r.Cron)+len(r.Tz) > optionBytesMax {
 		return fmt.Errorf("a recurring job is out of range: due at %d, %d runs left", r.Due, r.Left)
 	}
+	if r.Home != nil && (*r.Home < 0 || *r.Home == math.MaxInt32) {
+		return fmt.Errorf("a recurring job is in the partition %d", *r.Home)
+	}
 	if m := r.Memory; m != nil && len(m.Times.Cron)+len(m.Times.Tz) > optionBytesMax {
 		return fmt.Errorf("an ended recurring record has a rule of %d bytes", len(m.Times.Cron))
 	}
@@ -340,6 +347,7 @@ func (r Running) Check() error {
 func (d *Decision) continueJob(job Running, options *ScheduleOptions) error {
 	if job.HasOwnTime && !job.Ends {
 		options.Recur.Count = job.Left
+		d.stayHome(&job, options)
 		return d.setOptions(*options)
 	}
 	d.Flags &^= flagsClockEpoch | FlagDueNow
@@ -355,10 +363,14 @@ func (d *Decision) continueJob(job Running, options *ScheduleOptions) error {
 		return d.setOptions(*options)
 	}
 	d.Due, options.Recur.Count = job.Due, job.Left
+	d.stayHome(&job, options)
 	if jitter := &options.Recur.Jitter; jitter.Window == job.Jitter.Window {
 		*jitter = job.Jitter
 	} else if !job.IsMoved {
 		d.Due = d.Due.Add(jitter.Offset - job.Jitter.Offset)
+	}
+	if job.IsMoved && job.Scheduled != 0 {
+		options.Scheduled = job.Scheduled.Add(options.Recur.Jitter.Offset - job.Jitter.Offset)
 	}
 	if job.Cron != "" {
 		options.Recur.Cron, options.Recur.Tz, options.Recur.Every = job.Cron, job.Tz, 0

@@ -1,6 +1,7 @@
 package staging
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -19,26 +20,31 @@ type Timetable struct {
 	Start UnixMs        `json:"start,omitempty"`
 }
 
+// hasRhythmOf reports whether two timetables mean the same, apart from their starts.
+func (t Timetable) hasRhythmOf(other Timetable) bool {
+	if t.Every != other.Every || cmp.Or(t.Tz, "UTC") != cmp.Or(other.Tz, "UTC") {
+		return false
+	}
+	return t.Cron == other.Cron || recur.IsSame(t.Cron, other.Cron)
+}
+
 // keepsFirst reports whether the first time is absent or the same.
 func (d Declaration) keepsFirst(earlier Declaration) bool {
 	return d.First == entry.Never || d.First == earlier.First
 }
 
-// Edits reports whether d takes over the job of an earlier declaration. Otherwise it names a new
-// first run, and starts afresh. A first time that is a whole interval ago only sets the phase.
-func (d Declaration) Edits(earlier Declaration, now UnixMs) bool {
-	if d.Times == (Timetable{}) || earlier.Times == (Timetable{}) {
-		return d.Continues(earlier)
-	}
-	return d.keepsFirst(earlier) || d.First.Add(d.Times.Every) <= now || d.isSameLocally(earlier)
+// keepsPhase reports whether two first times of one interval lead to the same runs after now.
+// Calendar days have no fixed length, so it cannot tell for them.
+func (d Declaration) keepsPhase(earlier Declaration, now UnixMs) bool {
+	every := UnixMs(d.Times.Every.Milliseconds())
+	return every > 0 && d.Times.Tz == "" && max(d.First, earlier.First) <= now+every &&
+		(d.First-earlier.First)%every == 0
 }
 
-// isSameLocally reports whether only the zone has moved the first time. LocalFirst cannot tell,
-// because a stored record has an absolute time.
-func (d Declaration) isSameLocally(earlier Declaration) bool {
-	local, err := recur.EveryDays(1, d.First, d.Times.Tz)
-	before, _ := recur.EveryDays(1, earlier.First, earlier.Times.Tz)
-	return err == nil && local == before
+// Edits reports whether d takes over the series of an earlier declaration. Only a record that does
+// not recur, or whose headers this version cannot read, has no timetable.
+func (d Declaration) Edits(earlier Declaration) bool {
+	return d.Times != (Timetable{}) && earlier.Times != (Timetable{})
 }
 
 // Resume returns the state with which d goes on, given that of the job which it edits.
@@ -47,33 +53,34 @@ func (d Declaration) Resume(earlier Declaration, job Running, now UnixMs) Runnin
 		job.Of = &earlier
 		return job
 	}
+	job.ChangesKey = d.Key != "" && d.Key != earlier.Key
 	if d.Continues(earlier) {
 		return job
 	}
 	counted := earlier.Count - job.Left // A job without a count has counted no run.
-	job.IsRetimed = d.retimes(earlier)
+	job.IsRetimed = d.retimes(earlier, now)
 	if job.IsRetimed {
 		d.retime(&job, earlier.Times, now)
+	} else if d.Times.Cron != earlier.Times.Cron {
+		job.Cron, job.Tz = "", "" // The record gets its new spelling.
 	}
-	d.limit(&job, earlier, counted, now)
+	d.limit(&job, counted, now)
 	return job
 }
 
-// retimes reports whether d has another timetable.
-func (d Declaration) retimes(earlier Declaration) bool {
-	return d.Times != earlier.Times || !d.keepsFirst(earlier)
+// retimes reports whether d has other runs after now.
+func (d Declaration) retimes(earlier Declaration, now UnixMs) bool {
+	return !d.Times.hasRhythmOf(earlier.Times) ||
+		max(d.Times.Start, now) != max(earlier.Times.Start, now) ||
+		!d.keepsFirst(earlier) && !d.keepsPhase(earlier, now)
 }
 
-// limit applies the count and the end time of d to a job that has had some counted runs. Another
-// timetable together with another count is a new series, to which those runs do not belong.
-func (d Declaration) limit(job *Running, earlier Declaration, counted int32, now UnixMs) {
-	if d.retimes(earlier) && d.Count != earlier.Count {
-		counted = 0
-	}
+// limit applies the count and the end time of d to a job that has had some counted runs.
+func (d Declaration) limit(job *Running, counted int32, now UnixMs) {
 	job.Left = max(d.Count-counted, 0)
 	isTooLate := !job.IsMoved && job.Due.Add(-job.Jitter.Offset) > d.Until
 	if job.HasOwnTime {
-		isTooLate = now > d.Until
+		isTooLate = now > d.Until || d.First == entry.Never && now.Add(d.Times.Every) > d.Until
 	}
 	job.Ends = isTooLate || d.Count > 0 && job.Left == 0
 	if job.Ends {
@@ -112,4 +119,17 @@ func (d Declaration) retime(job *Running, earlier Timetable, now UnixMs) {
 		job.Due, job.HasOwnTime = max(due.Add(job.Jitter.Offset), 0), false
 		job.Cron, job.Tz = r.Cron, r.Tz
 	}
+}
+
+// dropDelay gives a txn-staged record the first run that it would have without a delay, which
+// applies only to a new series.
+func (d *Decision) dropDelay(rec *batch.Record, options *ScheduleOptions) error {
+	c, err := ParseControl(*rec, options.controlNames())
+	if err != nil || !c.HasDelay {
+		return err
+	}
+	c.HasDelay, options.Recur.Every = false, c.Every
+	due, err := firstDue(&c, &options.Recur, d.Appended)
+	d.Due = due.Add(options.Recur.Jitter.Offset)
+	return err
 }

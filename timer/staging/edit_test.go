@@ -23,8 +23,39 @@ func TestAnotherTimetableKeepsAnOverdueRun(t *testing.T) {
 			t.Errorf("%+v keeps a run that its pause skips", job)
 		}
 	}
-	if bare := (Declaration{Rule: d.Rule, First: d.First}); bare.Edits(earlier, testNow) || !bare.Edits(d, testNow) {
-		t.Error("a declaration without a timetable must edit only its own rule")
+	if bare := (Declaration{Rule: d.Rule, First: d.First}); bare.Edits(d) || d.Edits(bare) {
+		t.Error("a declaration without a timetable has no series")
+	}
+}
+
+func TestTimetablesAreComparedByTheirMeaning(t *testing.T) {
+	const hour = UnixMs(3600_000)
+	cron := func(text, zone string, start UnixMs) batch.Control {
+		return batch.Control{Cron: []byte(text), Tz: []byte(zone), Start: start}
+	}
+	hourly := func(first UnixMs) batch.Control { return batch.Control{Every: time.Hour, HasTs: true, Due: first} }
+	for i, c := range []struct {
+		before, after batch.Control
+		isRetimed     bool
+	}{
+		{cron("0 9 * * 1-5", "", 0), cron("0  9 * * MON-FRI", "UTC", 0), false},
+		{cron("0 0 * * *", "", 0), cron("@daily", "", 0), false},
+		{cron("0 18 * * THU", "", 0), cron("cron(0 18 ? * 5 *)", "", 0), false},
+		{cron("@daily", "", testNow-hour), cron("@daily", "", testNow), false},
+		{hourly(testNow - 5*hour + 7), hourly(testNow + 7), false},
+		{cron("0 9 * * *", "", 0), cron("0 10 * * *", "", 0), true},
+		{cron("0 9 * * *", "", 0), cron("0 9 * * *", "Asia/Tokyo", 0), true},
+		{cron("0 9 L * *", "", 0), cron("0 9 LW * *", "", 0), true},
+		{cron("@daily", "", 0), cron("@daily", "", testNow+hour), true},
+		{cron("@daily", "", 0), cron("nonsense", "", 0), true},
+		{hourly(testNow + 7), hourly(testNow + 8), true},
+		{hourly(testNow + 7), hourly(testNow + hour + 7), true},
+	} {
+		earlier, _ := declarationOf(batch.Record{}, &c.before, "")
+		d, _ := declarationOf(batch.Record{}, &c.after, "")
+		if got := d.Resume(earlier, Running{Due: testNow + 7}, testNow); got.IsRetimed != c.isRetimed {
+			t.Errorf("edit %d gives %+v", i, got)
+		}
 	}
 }
 

@@ -38,36 +38,34 @@ func (d Declaration) End(runs int32, now UnixMs) *Ended {
 	return &Ended{d.Times, d.First, d.Count, d.Until, runs, now.Add(EndedKeptFor)}
 }
 
-func (e *Ended) declaration() Declaration {
-	return Declaration{Times: e.Times, First: e.First, Count: e.Count}
-}
-
 // state returns the response to Declaration.WantsState.
 func (e *Ended) state() Running {
-	return Running{Of: new(e.declaration()), HasEnded: true, Memory: e}
+	of := &Declaration{Times: e.Times, First: e.First, Count: e.Count}
+	return Running{Of: of, HasEnded: true, Memory: e}
 }
 
 // After returns the state with which d goes on after the end of the record with its ID. It treats
-// that record like a pending one without a next run.
+// that record like a pending one without a next run, except that no new first time or start alone
+// gives it one.
 func (d Declaration) After(ended *Ended, now UnixMs) Running {
 	if d.WantsState {
 		return ended.state()
 	}
-	earlier := ended.declaration()
-	if !d.Edits(earlier, now) {
-		return Running{Restarts: true, HasEnded: true, HadCount: ended.Count > 0}
+	if d.Times == (Timetable{}) {
+		return noSeries
 	}
-	if !d.retimes(earlier) && d.Count == ended.Count && d.Until == ended.Until {
+	if d.Times.hasRhythmOf(ended.Times) && d.Count == ended.Count && d.Until == ended.Until {
 		renewed := *ended
 		renewed.KeptUntil = max(ended.KeptUntil, now.Add(EndedKeptFor))
 		return Running{IsSame: true, Ends: true, HasEnded: true, Memory: &renewed}
 	}
-	job := Running{IsRetimed: true, HasOwnTime: true, HasEnded: true}
+	// The memory has no key, so any key may be another one.
+	job := Running{IsRetimed: true, HasOwnTime: true, HasEnded: true, ChangesKey: d.Key != ""}
 	if d.First <= now { // That run is not delivered again.
 		job.Due = now + 1
 		d.retime(&job, Timetable{}, now)
 	}
-	d.limit(&job, earlier, ended.Runs, now)
+	d.limit(&job, ended.Runs, now)
 	return job
 }
 
@@ -151,7 +149,6 @@ type Effects struct {
 	Unchanged []string // the same record is pending
 	Over      []string // the record had ended before, or its end time has passed
 	Ended     []string // the declaration ends a pending record
-	Restarted []string // the declaration discards a count of runs
 }
 
 const effectsMax = 8
@@ -166,8 +163,6 @@ func (e *Effects) add(id []byte, d *Decision, job *Running) {
 		list = &e.Unchanged
 	case d.IsEnding():
 		list = &e.Ended
-	case job.HadCount:
-		list = &e.Restarted
 	}
 	if list != nil && len(*list) < effectsMax {
 		*list = append(*list, string(id))

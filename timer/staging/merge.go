@@ -1,28 +1,15 @@
 package staging
 
-import (
-	"time"
-
-	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/entry"
-)
+import "time"
 
 // This file merges a recurring record with those that its declaration has missed, because their
 // partitions were offline. See "Unmerged records" in ../DESIGN.md.
 
-// MergeQueries returns the declarations with which a pending recurring record looks up its own
-// state, and that of the records which it has missed. One that has asked for a new first run
-// continues none of those.
-func (r *Record) MergeQueries() (own, missed Declaration, _ error) {
+// MergeQuery returns the declaration with which a pending recurring record looks up its own state,
+// and that of the records which it has missed.
+func (r *Record) MergeQuery() (Declaration, error) {
 	options, err := r.Decision.Options()
-	if err != nil {
-		return own, missed, err
-	}
-	own, missed = declarationsOf(withoutDecision(r.Record, &r.Decision), &options)
-	if missed.First != entry.Never && missed.First.Add(missed.Times.Every) > r.Decision.Appended {
-		missed = Restarting
-	}
-	return own.Changed(), missed.Changed(), nil
+	return declarationOrNone(withoutDecision(r.Record, &r.Decision), &options).Changed(), err
 }
 
 // mergeMargin is the difference between two brokers' clocks that a merge allows for.
@@ -53,29 +40,4 @@ func (d Declaration) Merge(own Running, missed []Running, now UnixMs) Running {
 		own.Ends, own.Memory = true, d.End(d.Count, now)
 	}
 	return own
-}
-
-// Restage returns a staged batch with a successor of a pending recurring record, which goes on with
-// c.Running.
-func (r *Record) Restage(c Commit) (_ batch.Batch, info Info, _ error) {
-	d, rec := r.Decision, withoutDecision(r.Record, &r.Decision)
-	options, err := d.Options()
-	if err != nil {
-		return nil, info, err
-	}
-	// The record has used its message ID and voided its jobs already.
-	options.MessageID, options.Voids, d.owner = nil, 0, options.Owner.Copy(Owner{})
-	d.Flags &^= FlagPaused
-	rec.OffsetDelta, rec.TimestampDelta, c.series = 0, 0, c.newSeries()
-	if err = d.setOptions(options); err == nil {
-		err = info.release(&rec, &d, &c)
-	}
-	if err != nil {
-		return nil, info, err
-	}
-	f := singleFrame(batch.KindStaged, c.Now)
-	if info.Supersedes {
-		f.attributes |= batch.AttrSupersedes
-	}
-	return f.seal(appendStaged(beginBatch(nil), rec, &d)), info, nil
 }

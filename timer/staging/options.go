@@ -38,6 +38,12 @@ type ScheduleOptions struct {
 	ExtraRunOf []byte
 	// Voids says where the record also ends the jobs that were delivered with its ID.
 	Voids Voids
+	// Home is the partition of the record's series, if an edit was sent to another one. The record
+	// never runs here, and waits until Home has adopted it.
+	Home *int32
+	// Scheduled, unless it is 0, is the time by the rule of a first run that an operator had moved
+	// before an edit.
+	Scheduled UnixMs
 }
 
 // Recurrence specifies when a recurring record is delivered. The zero value means that the record
@@ -231,7 +237,8 @@ func (r *Recurrence) readExtension(d *varint.Reader) (ok bool) {
 
 // decodeOptions decodes the output of ScheduleOptions.append, followed by that of appendExtension
 // from version 3 on, by the owner from version 4 on, by that of appendRunControls from version 5
-// on, and by Voids in version 6. The byte slices in the result alias p.
+// on, by that of appendInherited in version 7, and by Voids from version 6 on. The byte slices in
+// the result alias p.
 func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 	opts := noOptions
 	if len(p) == 0 {
@@ -275,7 +282,10 @@ func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 	if version >= decisionVersionControls {
 		opts.readRunControls(&d)
 	}
-	if version == decisionVersionVoids {
+	if version == decisionVersionInherited {
+		opts.readInherited(&d)
+	}
+	if version >= decisionVersionVoids {
 		opts.Voids = Voids(d.Unsigned(uint64(VoidsHere | VoidsElsewhere)))
 		isDetached := opts.ExtraRunOf != nil && opts.Voids == VoidsHere
 		isValid = isValid && (has&(optID|optCancel) != 0 || isDetached)

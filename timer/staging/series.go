@@ -82,21 +82,21 @@ func (s *series) next(rec *batch.Record, options *ScheduleOptions) (job Running,
 
 // follow compares one of several records with the state that it finds.
 func (s *series) follow(state Running, rec *batch.Record, options *ScheduleOptions) Running {
-	var d Declaration
-	s.current, d = declarationsOf(*rec, options)
+	d := declarationOrNone(*rec, options)
+	s.current = d
 	switch {
 	case state.Restarts || state.Of == nil:
 		return state
 	case state.HasEnded:
 		job := d.After(state.Memory, s.now)
-		job.IsPaused = state.IsPaused
+		job.IsPaused, job.Home = state.IsPaused, state.Home
 		return job
 	}
 	earlier := *state.Of
 	state.Of = nil
 	switch {
-	case !d.Edits(earlier, s.now):
-		return Running{Restarts: true, IsPaused: state.IsPaused, HadCount: earlier.Count > 0}
+	case !d.Edits(earlier):
+		return Running{Restarts: true, IsPaused: state.IsPaused}
 	case d.Continues(earlier) && d.HasContentOf(earlier):
 		return Running{IsSame: true}
 	default:
@@ -121,7 +121,8 @@ func (s *series) note(id []byte, d *Decision, options *ScheduleOptions, job *Run
 	default:
 		state.Running = Running{
 			Of: new(s.current), Due: max(d.Due, 0), Left: r.Count, Cron: r.Cron, Tz: r.Tz,
-			Jitter: r.Jitter, IsPaused: d.Flags&FlagPaused != 0,
+			Jitter: r.Jitter, IsPaused: d.Flags&FlagPaused != 0, Home: options.Home,
+			IsMoved: options.Scheduled != 0, Scheduled: options.Scheduled,
 		}
 	}
 	if s.left == nil {
@@ -130,19 +131,16 @@ func (s *series) note(id []byte, d *Decision, options *ScheduleOptions, job *Run
 	s.left[string(id)] = state
 }
 
-// declarationsOf returns the declaration of a recurring record as a later one finds it, and as it
-// is compared with an earlier one. Headers that only an earlier version accepted continue nothing.
-func declarationsOf(rec batch.Record, options *ScheduleOptions) (stored, sent Declaration) {
+// declarationOrNone returns the declaration of a recurring record. It is the zero value, which
+// continues nothing, for headers that only an earlier version accepted.
+func declarationOrNone(rec batch.Record, options *ScheduleOptions) Declaration {
 	c, err := ParseControl(rec, options.controlNames())
-	if err == nil {
-		stored, err = declarationOf(rec, &c, string(options.TimeHeader))
+	if err != nil {
+		return Declaration{}
 	}
-	switch {
-	case err != nil:
-		return Declaration{}, Restarting
-	case c.HasDelay:
-		return stored, Restarting
-	default:
-		return stored, stored
+	d, err := declarationOf(rec, &c, string(options.TimeHeader))
+	if err != nil {
+		return Declaration{}
 	}
+	return d
 }

@@ -48,7 +48,7 @@ func (r Recurrence) Skip(k entry.Key, id string, scheduled, upTo UnixMs, cause C
 // key's time there, which is the append time if the due time was in the past.
 func (d Decision) Scheduled(n entry.Occurrence, override UnixMs) UnixMs {
 	if n == 0 && override == d.DeliverFrom() {
-		return d.Due
+		return d.firstScheduled()
 	}
 	return override
 }
@@ -59,8 +59,8 @@ func (d Decision) DueOf(e entry.Entry) UnixMs {
 	switch {
 	case !e.HasOverride():
 		return d.Due
-	case e.Flags.Has(entry.Recurs):
-		return d.Scheduled(e.Occurrence, e.Due)
+	case e.Flags.Has(entry.Recurs) && e.Occurrence == 0 && e.Due == d.DeliverFrom():
+		return d.Due
 	default:
 		return e.Due
 	}

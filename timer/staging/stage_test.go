@@ -303,9 +303,9 @@ func TestCorruptStagedRecordIsDetected(t *testing.T) {
 
 func TestNewerDecisionVersionIsRejected(t *testing.T) {
 	rec := Decision{}.append([]byte{0, 0}, 1)
-	rec[len(rec)-decisionBytes] = 7
+	rec[len(rec)-decisionBytes] = 8
 	_, err := decisionOf(rec)
-	if !errors.Is(err, ErrBadDecision) || !strings.Contains(err.Error(), "version 7") {
+	if !errors.Is(err, ErrBadDecision) || !strings.Contains(err.Error(), "version 8") {
 		t.Fatalf("err = %v", err)
 	}
 }

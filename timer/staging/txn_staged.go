@@ -131,6 +131,11 @@ func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 		id = options.Cancel
 	}
 	job, continues := c.series.next(rec, &options)
+	if job.HasOwnTime && !job.Ends {
+		if err := d.dropDelay(rec, &options); err != nil {
+			return err
+		}
+	}
 	if continues {
 		if err := d.continueJob(job, &options); err != nil {
 			return err

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -28,7 +27,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -255,7 +253,6 @@ func (o *produceCommand) run(
 	s := &sender{
 		command: o, client: client, largeClient: largeClient, batchBytes: limit,
 		topic: topic, running: ctx, cancel: cancel, notices: cmd.ErrOrStderr(), outcomes: sent,
-		http: o.Client(),
 	}
 	for _, h := range headers {
 		s.headers = append(s.headers, kgo.RecordHeader(h))
@@ -309,7 +306,6 @@ type sender struct {
 	largeClient *kgo.Client // sends records larger than batchBytes, one at a time
 
 	outcomes *outcomes
-	http     *remote.HTTPClient // finds recurring records; nil after a failure
 }
 
 // origin identifies the input of a record: a line or a whole file.
@@ -417,7 +413,7 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 	} else {
 		r.Headers = slices.Concat(r.Headers, s.headers)
 	}
-	r.Partition = s.partitionOf(ctx, r)
+	r.Partition = s.command.partition
 	client := s.clientFor(r)
 	if client == s.largeClient { // To keep the order, flush each client before using the other.
 		_ = s.client.Flush(ctx) // Flush fails only if ctx has ended.
@@ -439,24 +435,6 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 		_ = client.Flush(ctx)
 	}
 	return context.Cause(ctx)
-}
-
-// partitionOf returns the partition of a record, unless its key or its schedule ID decides.
-func (s *sender) partitionOf(ctx context.Context, r *kgo.Record) int32 {
-	if s.command.partition != remote.PartitionAny || s.http == nil {
-		return s.command.partition
-	}
-	index, err := s.http.PartitionToKeep(ctx, s.topic, r.Key, remote.NameOf(r))
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound {
-		return index // The record creates the topic.
-	}
-	if err != nil {
-		s.http = nil
-		s.bar.Clear()
-		fmt.Fprintf(s.notices, "note: cannot look up the pending recurring records, so a changed one "+
-			"may move to another partition; --partition prevents that: %v\n", err)
-	}
-	return index
 }
 
 // interruptible is a reader that returns when its context ends, even if the underlying read is

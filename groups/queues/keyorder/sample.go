@@ -198,4 +198,4 @@ const Remedy = "give all producers the partitioner of Java and of the HTTP API, 
 	"key of a unique or recurring job that has no other"
 
 // Effect says what a breach does.
-const Effect = "a queue's order, key limits, uniqueness or overlap policies do not hold"
+const Effect = "a queue's order, key limits or uniqueness do not hold"

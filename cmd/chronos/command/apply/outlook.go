@@ -35,7 +35,7 @@ func stateOf(s *httpapi.Schedule) staging.Running {
 	return state
 }
 
-// firstRun returns the outlook of a record that starts afresh.
+// firstRun returns the outlook of a new series.
 func (j *job) firstRun(now clock.UnixMs) outlook {
 	due, _ := staging.FirstDue(&j.control, now) // hasElapsed covers the errors.
 	return outlook{
@@ -54,7 +54,7 @@ func (o *outlook) revive(next staging.Running) {
 
 // resume adds what want inherits from a pending record, and reports whether the timetable stays.
 func (o *outlook) resume(want, has *job, state staging.Running, now clock.UnixMs) (stays bool) {
-	o.isEdit = want.Edits(has.Declaration, now)
+	o.isEdit = want.Edits(has.Declaration)
 	if o.isEdit {
 		next := want.Resume(has.Declaration, state, now)
 		o.RunsLeft, stays = next.Left, !next.IsRetimed

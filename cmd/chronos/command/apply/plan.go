@@ -227,10 +227,7 @@ func (p *plan) addNew(s step, c change, want *job, to *destination) {
 	case !next.Restarts:
 		c.revive(next)
 	case want.control.HasCount || want.control.HasUntil || want.isPastItsEnd(to.now):
-		earlier := past{hasFinished: true} // With a memory, the record names a new first run.
-		if ended == nil {
-			earlier = to.past(one.id)
-		}
+		earlier := to.past(one.id)
 		if p.addForgotten(one, want, earlier, unanswered, to.now) {
 			return
 		}

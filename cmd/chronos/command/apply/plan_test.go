@@ -111,9 +111,10 @@ func TestThePlanFollowsTheMemoryOfAnEndedRecord(t *testing.T) {
 		{"every: 1d, count: 3, value: other", 2 * day, "1 renewed, runs []"},
 		{"every: 2d, count: 3", time.Hour, "1 renewed, runs []"},
 		{"every: 1d, count: 5", time.Hour, "0 renewed, runs [2]"},
-		{"every: 2d, count: 2", time.Hour, "0 renewed, runs [2]"},
-		{"every: 1d, count: 3, at: 2030-07-01T00:00:00Z", time.Hour, "0 renewed, runs [3]"},
-		{"every: 1d, count: 5, until: 2030-06-15T13:00:00Z", time.Hour, "0 renewed, runs []"},
+		{"every: 2d, count: 2", time.Hour, "1 renewed, runs []"},
+		{"every: 2d, count: 4", time.Hour, "0 renewed, runs [1]"},
+		{"every: 1d, count: 3, at: 2030-07-01T00:00:00Z", time.Hour, "0 renewed, runs []"},
+		{"every: 1d, count: 5, until: 2030-06-15T13:00:00Z", time.Hour, "1 renewed, runs []"},
 	} {
 		now := clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC))
 		var p plan

@@ -87,7 +87,7 @@ func (r *report) add(changes []change) error {
 		case c.Restarts && c.isEdit:
 			remark = ", which gets another timetable"
 		case c.Restarts:
-			remark = ", which starts afresh"
+			remark = ", which starts a new series"
 		case c.Kind == kindRecord && c.Action == queue.ActionChange:
 			remark = ", which keeps its next run"
 		case c.Kind != kindRecord && c.Topic != "":

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,8 @@ type bulkTotals struct {
 	Done       int          `json:"done"`
 	Unchanged  int          `json:"unchanged"`
 	NotPending int          `json:"not_pending"`
+	Refused    int          `json:"refused,omitempty"`
+	Reason     string       `json:"reason,omitempty"`
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 
 	Jobs *httpapi.CancelledJobs `json:"jobs,omitempty"`
@@ -52,6 +55,7 @@ func (s *bulkTotals) add(a httpapi.BulkResponse) {
 	s.Done += a.Done
 	s.Unchanged += a.Unchanged
 	s.NotPending += a.NotPending
+	s.Refused, s.Reason = s.Refused+a.Refused, cmp.Or(s.Reason, a.Reason)
 	s.Note = a.Note
 	s.Warnings = union(s.Warnings, a.Warnings)
 	s.DueMs, s.Jobs = a.DueMs, a.Jobs // Only the last page has jobs.
@@ -100,7 +104,19 @@ func (s *scheduleCommand) applyBulk(
 		text += fmt.Sprintf("; %d were no longer pending", m.sum.NotPending)
 	}
 	text += output.NoteLine(m.sum.Note)
-	return p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs))
+	err = p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs))
+	if err == nil && m.sum.Refused > 0 {
+		err = errors.New(refusalText("refused", m.sum.Refused, m.sum.Reason))
+	}
+	return err
+}
+
+// refusalText describes the records that keep their time, with the reason of one.
+func refusalText(verb string, records int, reason string) string {
+	if records > 1 {
+		reason = "for one of them, " + reason
+	}
+	return fmt.Sprintf("%s: %s; %s", verb, output.CountOf(int64(records), "record"), reason)
 }
 
 var jobStates = [...]string{"ready", "running", "retrying", "blocked", "dead"}

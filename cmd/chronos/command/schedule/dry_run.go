@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
 // previewMax limits the records that a dry run shows. It counts all of them.
@@ -27,10 +29,27 @@ type preview struct {
 	Matched   int                `json:"matched"`
 	DueMs     clock.UnixMs       `json:"due_ms,omitempty"` // the new due time of a move
 	Schedules []httpapi.Schedule `json:"schedules"`        // at most previewMax
+	// Refused counts the selected records that would keep their time, which Matched leaves out.
+	Refused          int                `json:"refused,omitempty"`
+	RefusedSchedules []httpapi.Schedule `json:"refused_schedules,omitempty"` // at most previewMax
+	Reason           string             `json:"reason,omitempty"`            // of the first
 
 	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
 	Lagging bool                   `json:"lagging,omitempty"`
 	Note    string                 `json:"note,omitempty"`
+
+	// whyNot returns the reason for which the server would refuse to change a record, or "".
+	whyNot func(*httpapi.Schedule) string
+}
+
+func (v *preview) add(one *httpapi.Schedule) {
+	count, shown := &v.Matched, &v.Schedules
+	if reason := v.whyNot(one); reason != "" {
+		count, shown, v.Reason = &v.Refused, &v.RefusedSchedules, cmp.Or(v.Reason, reason)
+	}
+	if *count++; len(*shown) < previewMax {
+		*shown = append(*shown, *one)
+	}
 }
 
 // dryRun prints a preview, and changes nothing.
@@ -58,6 +77,14 @@ func (s *scheduleCommand) showPreview(
 ) (err error) {
 	ctx, client := cmd.Context(), s.Client()
 	v := preview{DryRun: true, Schedules: []httpapi.Schedule{}}
+	v.whyNot = func(one *httpapi.Schedule) string {
+		if o.use == "cancel" {
+			return ""
+		}
+		now := client.ServerTime(s.Printer(cmd).Now) // Only a response has told the client that time.
+		due, _ := newDue(body, now)                  // Its error is reported below.
+		return (&pending.Record{Expire: one.ExpireMs, Paused: one.Paused}).WhyNotDue(due, now)
+	}
 	if len(args) > 0 {
 		err = v.addOne(ctx, client, [3]string(args))
 	} else {
@@ -74,7 +101,7 @@ func (s *scheduleCommand) showPreview(
 	if err != nil {
 		return err
 	}
-	if v.Matched == 0 && o.use != "cancel" {
+	if v.Matched+v.Refused == 0 && o.use != "cancel" {
 		v.Note = noteOn(ctx, client, selected)
 	}
 	defer warnLagging(cmd, v.Lagging)
@@ -102,10 +129,10 @@ func (v *preview) addOne(ctx context.Context, client *remote.HTTPClient, name [3
 	err := client.Call(ctx, "GET", schedulePath(name, ""), nil, &one)
 	var problem *httpapi.Problem
 	if errors.As(err, &problem) && strings.HasSuffix(problem.Type, ":not-pending") {
-		return nil // The operation itself would also succeed, and change nothing.
+		return nil // The operation would change nothing.
 	}
 	one.Value, one.ValueBase64, one.Headers = nil, nil, nil // A selection has no payloads either.
-	v.Matched, v.Schedules = 1, append(v.Schedules, one)
+	v.add(&one)
 	return err
 }
 
@@ -121,10 +148,10 @@ func (v *preview) addSelection(
 		if err := page.Offline.Refusal(); err != nil {
 			return err
 		}
-		v.Matched += len(page.Schedules)
 		v.Lagging = v.Lagging || page.Lagging
-		room := min(previewMax-len(v.Schedules), len(page.Schedules))
-		v.Schedules = append(v.Schedules, page.Schedules[:room]...)
+		for i := range page.Schedules {
+			v.add(&page.Schedules[i])
+		}
 		if page.NextCursor == "" {
 			return nil
 		}
@@ -167,9 +194,16 @@ func (v *preview) print(p *output.Printer, o operation) error {
 	if o.body != nil {
 		text += "\nnew due time: " + dueText(v.DueMs, p.Now)
 	}
-	if !p.JSON && v.Matched > 0 {
+	if v.Refused > 0 {
+		text += "\n" + refusalText("would refuse", v.Refused, v.Reason)
+	}
+	if !p.JSON && v.Matched+v.Refused > 0 {
 		rows := [][]string{listTitles}
 		for _, one := range v.Schedules {
+			rows = append(rows, listRow(p, one))
+		}
+		for _, one := range v.RefusedSchedules {
+			one.State, one.Paused = "refused", false
 			rows = append(rows, listRow(p, one))
 		}
 		if err := p.Table(rows); err != nil {

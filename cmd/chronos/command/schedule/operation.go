@@ -46,10 +46,16 @@ func (s *scheduleCommand) newNow() *cobra.Command {
 	})
 }
 
+const moveHelp = `Change the due time of pending records.
+
+A record that would expire by then keeps its time, and the command exits with code 1. It also does if
+the record with an --id or a position is no longer pending. To postpone a job that is already in a
+queue, add it again with the same ID.`
+
 func (s *scheduleCommand) newMove() *cobra.Command {
 	var in, at string
 	return s.newOperation(operation{
-		use: "move", short: "Change the due time of pending records",
+		use: "move", short: "Change the due time of pending records", long: moveHelp,
 		example: "  chronos schedule move orders 0 3.1042.0 --in 10m\n" +
 			"  chronos schedule move --topic orders --key customer-7 --at 2030-12-24T18:00:00+01:00 --yes",
 		method: "POST", path: "/move", bulkPath: "/v1/schedules/move", done: "moved",

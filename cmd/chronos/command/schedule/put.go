@@ -17,9 +17,9 @@ import (
 const putHelp = `Send one record for later delivery, over the Kafka protocol.
 
 Set the due time with --in, --at, --cron or --every. Combine --every with --in or --at to set the
-first delivery. With --tz, --every 1d keeps its time of day across daylight saving changes. The
-server validates these flags, and does not store a record that it rejects. The record's value is
---value, or standard input if that flag is not given.
+first delivery; --in applies only to a new series. With --tz, --every 1d keeps its time of day
+across daylight saving changes. The server validates these flags, and does not store a record that
+it rejects. The record's value is --value, or standard input if that flag is not given.
 
 With --jitter, the server picks a time in the window that starts at the due time. The command prints
 that window, and chronos schedule list shows the time that was picked.
@@ -51,11 +51,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			ctx, cancel := context.WithTimeout(cmd.Context(), remote.ProduceTimeout)
 			defer cancel()
 			name := record.NameOf(m.Record.Headers)
-			// After an error, the leader warns of a move, and the receipt is that of a new record.
-			job, _ := s.Client().Recurring(ctx, m.Topic, name)
-			if job != nil && m.Partition == remote.PartitionAny && m.Record.Key == nil {
-				m.Partition = job.Partition
-			}
+			job, _ := s.Client().Recurring(ctx, m.Topic, name) // After an error, the record seems new.
 			m.Created = s.Printer(cmd).Now
 			resp, err := remote.Produce(ctx, p.broker, m)
 			if err != nil {
@@ -63,6 +59,9 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			}
 			if job != nil {
 				job, _ = s.Client().Recurring(ctx, m.Topic, name)
+			}
+			if job != nil { // A series keeps its partition.
+				resp.Partition = job.Partition
 			}
 			return printReceipt(s.Printer(cmd), cmd.ErrOrStderr(), resp, m.Record, job)
 		},

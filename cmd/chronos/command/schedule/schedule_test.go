@@ -101,6 +101,26 @@ func TestScheduleOperations(t *testing.T) {
 	s.Golden("operations.txt")
 }
 
+func TestAMoveThatCannotHaveItsEffectFails(t *testing.T) {
+	s := newScheduleTranscript(t)
+	for i, id := range []string{"expiring", "lasting"} {
+		s.Schedules.Add(pending.Record{
+			Topic: "parcels", Position: entry.Position{Epoch: 2, Offset: batch.Offset(i)}, State: "pending", ID: id,
+			Due: s.Due(time.Hour), Expire: s.Due(time.Duration(2+i*100) * time.Hour),
+		})
+	}
+	for _, line := range []string{
+		"-t parcels --dry-run", "-t parcels --yes", "-t parcels --id expiring", "parcels 0 2.0.0",
+		"-t parcels --id delivered", "parcels 0 2.9.0",
+	} {
+		if err := s.run(strings.Fields("move --in 1d " + line)...); (err == nil) != strings.HasSuffix(line, "dry-run") {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+	_ = s.run("list")
+	s.Golden("refused.txt")
+}
+
 // TestDryRunChangesNothing also checks that a dry run needs no confirmation and counts all pages.
 func TestDryRunChangesNothing(t *testing.T) {
 	s := newScheduleTranscript(t)

@@ -14,21 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// PartitionToKeep returns the partition of the recurring record that a record without a key
-// declares again, or PartitionAny. Only such a declaration causes a request.
-func (c *HTTPClient) PartitionToKeep(
-	ctx context.Context, topic string, key []byte, name record.Name,
-) (int32, error) {
-	if key != nil {
-		return PartitionAny, nil
-	}
-	found, err := c.Recurring(ctx, topic, name)
-	if found == nil {
-		return PartitionAny, err
-	}
-	return found.Partition, nil
-}
-
 // Recurring returns the pending recurring record that a record declares again, or nil.
 func (c *HTTPClient) Recurring(
 	ctx context.Context, topic string, name record.Name,

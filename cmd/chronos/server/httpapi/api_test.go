@@ -89,8 +89,12 @@ func TestCommandsAreIdempotent(t *testing.T) {
 		var first, again, unknown httpapi.CommandResponse
 		x.mustSucceed(test.method, "/v1/schedules/orders/0/3.0.0"+test.path, test.body, &first)
 		x.mustSucceed(test.method, "/v1/schedules/orders/0/3.0.0"+test.path, test.body, &again)
-		x.mustSucceed(test.method, "/v1/schedules/orders/0/9.9.9"+test.path, test.body, &unknown)
-		moved := test.path == "/move"
+		moved, absent := test.path == "/move", "/v1/schedules/orders/0/9.9.9"+test.path
+		if !moved {
+			x.mustSucceed(test.method, absent, test.body, &unknown)
+		} else if p := x.mustFail(request(test.method, absent, test.body)); p.Status == 409 {
+			unknown.Reason = p.Detail
+		}
 		if !first.Done || again.Done != moved || unknown.Done || unknown.Reason == "" {
 			t.Errorf("%s %s: %+v, then %+v, unknown %+v", test.method, test.path, first, again, unknown)
 		}

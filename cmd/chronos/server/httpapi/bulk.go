@@ -28,12 +28,15 @@ type BulkResponse struct {
 	Done       int `json:"done"`        // records changed
 	Unchanged  int `json:"unchanged"`   // already due at the target time
 	NotPending int `json:"not_pending"` // delivered, cancelled or replaced meanwhile
+	// Refused counts the records that keep their time, and Reason says why for one of them.
+	Refused int    `json:"refused,omitempty"`
+	Reason  string `json:"reason,omitempty"`
 
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 	NextCursor string       `json:"next_cursor,omitempty"` // continues with the same filter
 
 	Jobs *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
-	Note string         `json:"note,omitempty"` // why a move by ID has matched nothing
+	Note string         `json:"note,omitempty"` // why a move to now by ID has matched nothing
 
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -106,7 +109,7 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	response.Matched += len(records)
 	response.DueMs = due
 	if c.deliversNow(op, due) {
-		response.Warnings = usedRunWarnings(records...)
+		response.Warnings = usedRunWarnings(bulk.counts.changed...)
 	}
 	if jobs != nil && !jobs.IsEmpty() {
 		response.Jobs = jobs
@@ -122,8 +125,14 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		p.Progress = &response
 		return nil, &p
 	}
-	if op == pending.Move && response.Done+response.Unchanged == 0 && next == "" {
-		response.Note = c.noteOnRecord(&f)
+	isWhole := c.bulk.Cursor == "" && next == ""
+	if op == pending.Move && f.ID != "" && isWhole && response.Done+response.Unchanged == 0 {
+		if response.Refused > 0 {
+			return nil, refusedMove(response.Reason)
+		}
+		if response.Note, err = c.explainUnmoved(&f, c.deliversNow(op, due)); err != nil {
+			return nil, err
+		}
 	}
 	response.NextCursor = after.String()
 	return response, nil
@@ -179,16 +188,20 @@ func (m *bulkCommand) run(records []pending.Record) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			isDone, err := m.execute(ctx, &r)
+			result, err := m.execute(ctx, &r)
 			if err != nil {
 				return err
 			}
 			m.counts.Lock()
 			defer m.counts.Unlock()
-			if isDone {
+			switch {
+			case result.Done:
 				m.counts.Done++
 				m.counts.changed = append(m.counts.changed, r)
-			} else {
+			case result.IsRefused:
+				m.counts.Refused++
+				m.counts.Reason = result.Reason
+			default:
 				m.counts.NotPending++
 			}
 			return nil
@@ -197,15 +210,15 @@ func (m *bulkCommand) run(records []pending.Record) error {
 	return group.Wait()
 }
 
-func (m *bulkCommand) execute(ctx context.Context, r *pending.Record) (isDone bool, _ error) {
+func (m *bulkCommand) execute(ctx context.Context, r *pending.Record) (pending.Result, error) {
 	if m.byID != nil {
-		return m.call.Schedules.CancelID(ctx, pending.IDCancellation{
+		isDone, err := m.call.Schedules.CancelID(ctx, pending.IDCancellation{
 			Topic: r.Topic, Partition: r.Partition, ID: []byte(r.ID), IsLocal: m.byID.IsLocal,
 			IsPending: true,
 		})
+		return pending.Result{Done: isDone}, err
 	}
-	result, err := m.call.Schedules.Execute(ctx, pending.Command{
+	return m.call.Schedules.Execute(ctx, pending.Command{
 		Op: m.op, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
 	})
-	return result.Done, err
 }

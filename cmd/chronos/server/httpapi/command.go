@@ -87,15 +87,12 @@ func (c *call) deliversNow(op pending.Op, due timer.UnixMs) bool {
 }
 
 // usedRunWarnings returns the warnings for records that a command delivers now.
-func usedRunWarnings(records ...pending.Record) (warnings []string) {
-	const hint = "; for an extra run, use chronos schedule trigger or POST /v1/schedules/trigger"
-	if slices.ContainsFunc(records, func(r pending.Record) bool { return r.Recurs() && !r.Paused }) {
-		warnings = append(warnings, "this uses up the next run of a recurring record"+hint)
+func usedRunWarnings(records ...pending.Record) []string {
+	if !slices.ContainsFunc(records, func(r pending.Record) bool { return r.Recurs() }) {
+		return nil
 	}
-	if slices.ContainsFunc(records, func(r pending.Record) bool { return r.Paused }) {
-		warnings = append(warnings, "a paused record is not delivered"+hint)
-	}
-	return warnings
+	return []string{"this uses up the next run of a recurring record; for an extra run, use " +
+		"chronos schedule trigger or POST /v1/schedules/trigger"}
 }
 
 // admitEarlierRuns treats each run that a move to due brings forward like an extra run: it is
@@ -149,13 +146,22 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	c.audit("record "+outcome, zap.String("topic", at.topic),
 		zap.Int32("partition", at.partition), zap.Stringer("position", at.position),
 		zap.Bool("done", result.Done))
-	response := CommandResponse{Done: result.Done, Reason: result.Reason, Warnings: warnings}
-	if result.Done {
-		response.DueMs = due
-	} else if result.Reason == pending.ReasonNotPending {
-		response.Reason += historyAdvice
+	if result.Reason == pending.ReasonNotPending {
+		result.Reason += historyAdvice
 	}
-	return response, nil
+	switch {
+	case result.Done:
+		return CommandResponse{Done: true, DueMs: due, Warnings: warnings}, nil
+	case result.IsRefused:
+		return nil, refusedMove(result.Reason)
+	case op == pending.Move && !c.deliversNow(op, due):
+		return nil, problemf(kindRefused, "the record was not moved: %s. %s", result.Reason, addAgain)
+	}
+	return CommandResponse{Reason: result.Reason}, nil
+}
+
+func refusedMove(reason string) error {
+	return problemf(kindRefused, "the record keeps its time: %s", reason)
 }
 
 func pauseTopic(c *call) (any, error) { return c.pause(true) }

@@ -52,10 +52,10 @@ func TestAmbiguousFieldsNeverWidenARequest(t *testing.T) {
 
 func TestHarmlessNullsAreAccepted(t *testing.T) {
 	for fields, want := range map[string]int{
-		`"cursor":null,"due":null`:                       1,
-		`"id":"other","id_base64":null,"id_prefix":null`: 0,
-		`"id_prefix":"other","id":null`:                  0,
-		`"key":"other","key_base64":null`:                0,
+		`"cursor":null,"due":null`:                      1,
+		`"id":"id-0","id_base64":null,"id_prefix":null`: 1,
+		`"id_prefix":"other","id":null`:                 0,
+		`"key":"other","key_base64":null`:               0,
 	} {
 		var response httpapi.BulkResponse
 		newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/move", `{"topic":"orders","in":"1h",`+fields+`}`, &response)

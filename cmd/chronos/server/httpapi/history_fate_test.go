@@ -90,14 +90,15 @@ func TestNotesFollowTheACLs(t *testing.T) {
 	x := newSecureNode(t, authz.Enforce)
 	x.setJobs([]dispatch.JobHistory{{State: "retrying"}}, false)
 	topic := grant(acl.OfTopic("orders"), acl.Read, acl.Write)
-	for _, line := range []string{
-		`POST /v1/schedules/move {"topic":"orders","id":"x","in":"1h"}`, `POST /v1/schedules/pause {"topic":"orders","id":"x"}`,
-		"GET /v1/schedules?id=x&explain=true",
+	for line, status := range map[string]int{
+		`POST /v1/schedules/move {"topic":"orders","id":"x","in":"1h"}`: 409,
+		`POST /v1/schedules/pause {"topic":"orders","id":"x"}`:          200,
+		"GET /v1/schedules?id=x&explain=true":                           200,
 	} {
 		x.SetACLs(topic...)
-		x.expect(x.as("alice", line), 200, "The record was delivered.", "!queue")
+		x.expect(x.as("alice", line), status, "The record was delivered.", "!queue a", "!chronos queue")
 		x.SetACLs(append(grant(acl.OfGroup("a"), acl.Describe), topic...)...)
-		x.expect(x.as("alice", line), 200, "queue a waits for a retry. chronos queue retry --id")
+		x.expect(x.as("alice", line), status, "queue a waits for a retry. chronos queue retry --id")
 	}
 	x.expect(x.as("alice", "GET /v1/schedules?id=x"), 200, "!note")
 	x.shares.Add("idle", queues.Description{Partitions: []queues.Partition{{Topic: "orders"}}}, "")

@@ -53,7 +53,7 @@ func TestJobResponses(t *testing.T) {
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"invoice-7"}`, "Many", `"jobs":{"dropped":1,`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"invoice-7","key":"k"}`, "Many", "!jobs"},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"id-1"}`, "Many", "!jobs"},
-		{`POST /v1/schedules/move {"topic":"orders","id":"invoice-7","in":"1h"}`, "Many", "!jobs"},
+		{`POST /v1/schedules/move {"topic":"orders","id":"invoice-7","in":"0s"}`, "Many", "!jobs"},
 	} {
 		httpapi.CheckSchema(t, test.component, x.expect(x.as("admin", test.line), 200, test.want).Body.Bytes())
 	}

@@ -379,7 +379,9 @@ paths:
       tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Change the due time of one pending record
-      description: A run of a recurring record that is brought forward counts toward the caller's quota.
+      description: >-
+        The status is 409 if the record would expire by then, or is to be postponed and is no longer pending.
+        A run of a recurring record that is brought forward counts toward the caller's quota.
       requestBody:
         required: true
         content:
@@ -403,7 +405,7 @@ paths:
       tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Make one pending record due now
-      description: On a recurring record, this uses up the next run, which counts toward the caller's quota. A paused record is not changed.
+      description: On a recurring record, this uses up the next run, which counts toward the caller's quota. The status is 409 if the record is paused.
       responses:
         "200": { $ref: "#/components/responses/Order" }
         default: { $ref: "#/components/responses/Problem" }
@@ -534,6 +536,7 @@ paths:
       summary: Change the due time of a topic's matching pending records, one page at a time
       description: >-
         If the first request uses `in`, pass the `due_ms` of its response as `due` for later pages.
+        With `id`, the status is 409 if the record is refused, or is to be postponed and is no longer pending.
         A run of a recurring record that is brought forward counts toward the caller's quota.
       requestBody:
         required: true
@@ -3246,6 +3249,8 @@ components:
         done: { type: integer, format: int64, description: Records that were changed }
         unchanged: { type: integer, format: int64, description: Records that already had the target due time }
         not_pending: { type: integer, format: int64, description: Records that were no longer pending when processed }
+        refused: { type: integer, format: int64, description: "Records that keep their time, because they would expire or are paused" }
+        reason: { type: string, description: Why one of the refused records keeps its time }
         due_ms: { type: integer, format: int64, description: The target due time of a move }
         warnings: { type: array, items: { type: string }, description: Says that a delivery now uses up the run of a recurring record }
         next_cursor: { type: string, description: Continues with the same filter; absent on the last page }

@@ -12,13 +12,16 @@ import (
 // This file explains why a request by schedule ID has found nothing. Each request covers only some
 // states, so its note says in which state the record is, and what applies there.
 
+// addAgain is the remedy for a move that comes too late.
+const addAgain = "To postpone a job that is in a queue, add it again with the same ID."
+
 // advice has the operations for each fate that has any.
 var advice = map[string]string{
 	fateScheduled: "chronos schedule now, move and cancel apply to a pending record.",
 	fateRecurring: "chronos schedule trigger, pause, move and cancel apply to a recurring record.",
 	fatePaused:    "chronos schedule resume, trigger and cancel apply to a paused record.",
-	"ready":       "To postpone the job, cancel its ID and schedule it again.",
-	"blocked":     "To postpone the job, cancel its ID and schedule it again.",
+	"ready":       addAgain,
+	"blocked":     addAgain,
 	"running":     "Wait for the attempt to end, or cancel the ID to prevent a retry.",
 	"retrying":    "chronos queue retry --id runs it now, and chronos queue drop --id gives it up.",
 	"dead": "chronos queue retry --id runs it again, and chronos queue drop --id with --state dead " +
@@ -48,6 +51,21 @@ func (c *call) noteOnRecord(f *pending.Filter) string {
 		return ""
 	}
 	return c.noteOn(pending.HistoryQuery{ID: f.ID, Topic: f.Topic, Allows: c.allows}, c.seesGroup)
+}
+
+// explainUnmoved returns the note for a move by schedule ID that has found no pending record, or
+// its error. Only a move to now can succeed, because the record may just have been delivered.
+func (c *call) explainUnmoved(f *pending.Filter, isNow bool) (note string, _ error) {
+	note = c.noteOnRecord(f)
+	waits := strings.Contains(note, advice["retrying"]) || strings.Contains(note, advice[fateDead])
+	switch {
+	case isNow && !waits:
+		return note, nil
+	case !isNow && !strings.Contains(note, addAgain):
+		note = sentences(note, addAgain)
+	}
+	return "", problemf(kindRefused, "nothing was moved, because no pending record with the ID %q "+
+		"matches. %s", f.ID, note)
 }
 
 // noteOnJob is the note for a request about the jobs of the group in the path, or "" without an ID.

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -134,15 +135,15 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 	return result, nil
 }
 
-// keepPartitions sends each recurring record without a key to the partition of the recurring record
-// that it replaces. If a lookup fails, the ID decides, and the leader warns if the record moves.
+// keepPartitions sends each edit that keeps its key straight to the partition of its series, so
+// that the receipt names the record which stays. If a lookup fails, the leader passes the edit on.
 func (n *Node) keepPartitions(ctx context.Context, topic *metadata.Topic, records []Record) {
 	lookups, ctx := errgroup.WithContext(ctx)
 	lookups.SetLimit(partitionsAtOnce)
 	for i := 0; i < len(records) && len(topic.Partitions) > 1 && ctx.Err() == nil; i++ {
 		r := &records[i]
 		name := record.NameOf(r.Headers)
-		if r.Key != nil || r.Partition != anyPartition || !name.Declares() {
+		if !name.Declares() || int(r.Partition) >= len(topic.Partitions) {
 			continue
 		}
 		lookups.Go(func() error {
@@ -156,7 +157,8 @@ func (n *Node) keepPartitions(ctx context.Context, topic *metadata.Topic, record
 			newest := slices.MaxFunc(page.Records, func(a, b pending.Record) int {
 				return cmp.Compare(a.Appended, b.Appended)
 			})
-			if newest.Recurs() && int(newest.Partition) < len(topic.Partitions) {
+			keepsKey := r.Key == nil || newest.Key != nil && bytes.Equal(r.Key, newest.Key)
+			if newest.Recurs() && keepsKey && int(newest.Partition) < len(topic.Partitions) {
 				r.Partition = newest.Partition
 			}
 			return nil

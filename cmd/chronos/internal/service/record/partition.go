@@ -26,8 +26,7 @@ func NameOf(headers []batch.Header) (n Name) {
 	return n
 }
 
-// Declares reports whether the record is a recurring one with an ID. Without a key, such a record
-// belongs in the partition of the recurring record that it replaces.
+// Declares reports whether the record is a recurring one with an ID.
 func (n Name) Declares() bool { return n.Recurs && len(n.ID) > 0 }
 
 // byKey is shared, because a new one seeds a random generator, which takes longer than an append.

@@ -345,7 +345,11 @@ func (s *Schedules) Execute(ctx context.Context, o pending.Command) (pending.Res
 	if i < 0 {
 		return pending.Result{Reason: "no longer pending"}, nil
 	}
-	switch r := &s.mu.records[i]; o.Op {
+	r, moves := &s.mu.records[i], o.Op == pending.Move || o.Op == pending.Now
+	if reason := r.WhyNotDue(o.Due, clock.ToMs(s.clock.Now())); moves && reason != "" {
+		return pending.Result{Reason: reason, IsRefused: true}, nil
+	}
+	switch o.Op {
 	case pending.Move:
 		r.Due = max(o.Due, clock.ToMs(s.clock.Now()))
 	case pending.PauseRecord, pending.ResumeRecord:

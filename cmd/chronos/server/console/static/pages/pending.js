@@ -99,7 +99,7 @@ function describe({ topic, key, id_prefix: id, due_from: from, due_to: to }) {
  * @param {(previous: Schemas['Many'] | undefined) => Promise<Schemas['Many']>} step
  */
 async function changeAll(verb, progress, step) {
-  let [done, unchanged, late] = [0, 0, 0];
+  let [done, unchanged, late, refused, reason] = [0, 0, 0, 0, ''];
   /** @type {Schemas['Many'] | undefined} */
   let page;
   do {
@@ -107,6 +107,8 @@ async function changeAll(verb, progress, step) {
     done += page.done;
     unchanged += page.unchanged;
     late += page.not_pending;
+    refused += page.refused ?? 0;
+    reason ||= page.reason ?? '';
     progress.show(`${verb} ${plural(done, 'record')} so far. Close stops the change.`);
   } while (page.next_cursor && !progress.isStopped());
   return [
@@ -115,6 +117,7 @@ async function changeAll(verb, progress, step) {
     done === 0 && unchanged > 0 ? ' The matching records already had this due time.' : '',
     page.jobs?.dropped ? ` Dropped ${plural(page.jobs.dropped, 'job')} in queues.` : '',
     late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
+    refused > 0 ? ` ${count(refused)} kept the old time. For one of them, ${reason}.` : '',
     page.next_cursor ? ' The change was stopped before it reached the others.' : '',
   ].join('');
 }
