@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -29,6 +30,9 @@ func (noTruncations) ResumeOffset(_ string, _ int32, o batch.Offset, _ clock.Uni
 func (g *group) fetched(k topicPartition, c *committed) FetchedOffset {
 	f := FetchedOffset{
 		Partition: k.partition, Offset: c.offset, LeaderEpoch: c.leaderEpoch, Metadata: c.metadata,
+	}
+	if g.shares != nil && len(f.Metadata) > deadletter.SmallBytesMax {
+		f.Metadata = "" // Not every version of the response can encode it, and no client needs it.
 	}
 	resume := g.env.o.Truncations().ResumeOffset(k.topic, k.partition, batch.Offset(c.offset), c.at)
 	if int64(resume) < c.offset {

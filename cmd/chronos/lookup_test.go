@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -79,4 +80,32 @@ func TestADeadLetterWithoutItsRecordIsFoundByID(t *testing.T) {
 	s.wantResponse(`POST /v1/schedules/cancel {"topic":"mails","id":"c"}`, `"jobs":{"dropped":1,"dead":1,`)
 	s.wantOutput("queue redrive mails --id b", "redriven: 1 record")
 	s.wantResponse("GET /v1/shares/mails/jobs?state=dead", `"id":"a"`)
+}
+
+// The prefix leaves more gaps among the dead letters than 32 KiB can describe.
+func TestAPrefixTidiesEveryOtherDeadJob(t *testing.T) {
+	testenv.Slow(t)
+	const rounds = 22
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1")
+	for round := range rounds {
+		ids := make([]string, 1000)
+		for i := range ids {
+			ids[i] = fmt.Sprint(i%2, "/", round, "/", i)
+		}
+		s.addJobs(ids...)
+		for left := len(ids); left > 0 && !t.Failed(); {
+			var got struct{ Jobs []struct{ Receipt string } }
+			s.decode(`POST /v1/shares/mails/receive {"max":1000,"wait":"20s"}`, &got)
+			var receipts []string
+			for _, j := range got.Jobs {
+				receipts, left = append(receipts, strconv.Quote(j.Receipt)), left-1
+			}
+			s.call(`POST /v1/shares/mails/fail {"final":true,"receipts":[` + strings.Join(receipts, ",") + "]}")
+		}
+	}
+	s.await("GET /v1/shares/mails", fmt.Sprint(`"dead_lettered":`, rounds*1000))
+	s.wantResponse(`POST /v1/schedules/cancel {"topic":"mails","id_prefix":"1/"}`, `"jobs":{"dropped":11000,"dead":11000,`)
+	s.await("GET /v1/shares?counts=true", `"dead":11000`)
+	s.wantResponse(`POST /v1/shares/mails/jobs/drop {"id":"0/9/8","state":["dead"]}`, `"changed":1`)
 }

@@ -1,7 +1,6 @@
 package deadletter
 
 import (
-	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -29,19 +28,31 @@ func Range(first, end batch.Offset) Offsets {
 
 // Union returns the offsets that are in any of the sets.
 func Union(sets ...Offsets) (all Offsets) {
-	var spans []span
-	for _, set := range sets {
-		spans = append(spans, set.spans...)
+	switch len(sets) {
+	case 0:
+		return all
+	case 1:
+		return sets[0]
 	}
-	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
-	for _, s := range spans {
-		if last := len(all.spans) - 1; last >= 0 && s.first <= all.spans[last].end {
-			all.spans[last].end = max(all.spans[last].end, s.end)
-		} else {
-			all.spans = append(all.spans, s)
+	a, b := Union(sets[:len(sets)/2]...).spans, Union(sets[len(sets)/2:]...).spans
+	all.spans = slices.Grow(all.spans, len(a)+len(b))
+	for len(a)+len(b) > 0 {
+		if len(a) == 0 || len(b) > 0 && b[0].first < a[0].first {
+			a, b = b, a
 		}
+		all.add(a[0])
+		a = a[1:]
 	}
 	return all
+}
+
+// add extends a new set by a span that begins no earlier than its last one.
+func (o *Offsets) add(s span) {
+	if last := len(o.spans) - 1; last >= 0 && s.first <= o.spans[last].end {
+		o.spans[last].end = max(o.spans[last].end, s.end)
+	} else if s.first < s.end {
+		o.spans = append(o.spans, s)
+	}
 }
 
 // from returns the spans that end after offset.
@@ -51,6 +62,9 @@ func (o Offsets) from(offset batch.Offset) []span {
 
 // below returns the offsets of the set that are lower than end.
 func (o Offsets) below(end batch.Offset) (kept Offsets) {
+	if len(o.from(end)) == 0 {
+		return o
+	}
 	for _, s := range o.spans {
 		if s.first < end {
 			kept.spans = append(kept.spans, span{s.first, min(s.end, end)})
@@ -94,6 +108,9 @@ func (o Offsets) IsEmpty() bool { return len(o.spans) == 0 }
 func (o Offsets) Missing(first, end batch.Offset) int64 {
 	missing := max(end-first, 0)
 	for _, s := range o.from(first) {
+		if s.first >= end {
+			break
+		}
 		missing -= max(min(s.end, end)-max(s.first, first), 0)
 	}
 	return int64(missing)
@@ -112,15 +129,14 @@ func (o Offsets) appendTo(b []byte) []byte {
 	return b
 }
 
-func readOffsets(d *varint.Reader) Offsets {
-	var ranges []Offsets
-	end := batch.Offset(0)
-	for left := d.Unsigned(uint64(d.Len())); left > 0; left-- {
+func readOffsets(d *varint.Reader) (o Offsets) {
+	left, end := d.Unsigned(uint64(d.Len())), batch.Offset(0)
+	for o.spans = slices.Grow(o.spans, int(left)); left > 0; left-- {
 		first := end + batch.Offset(d.Unsigned(uint64(math.MaxInt64-end)))
 		end = first + batch.Offset(d.Unsigned(uint64(math.MaxInt64-first)))
-		ranges = append(ranges, Range(first, end))
+		o.add(span{first, end})
 	}
-	return Union(ranges...)
+	return o
 }
 
 // MarshalText encodes the set for RPCs.

@@ -21,9 +21,12 @@ import (
 const (
 	// ClaimLifetime is longer than a request can take. After it, a claim's redrive has stopped.
 	ClaimLifetime = 30 * time.Second
-	// textBytesMax is the size of an offset's metadata in Kafka's format. Selective changes stop at
-	// selectiveBytesMax, so that a redrive of all dead letters always has room, and closes the gaps.
-	textBytesMax, selectiveBytesMax = math.MaxInt16, 24_000
+	// SmallBytesMax is the size of an offset's metadata in the old versions of Kafka's protocol.
+	// Selective changes stop at selectiveBytesMax, so that a redrive of all dead letters always has
+	// room, and closes the gaps.
+	SmallBytesMax, selectiveBytesMax = math.MaxInt16, 24_000
+	// largeFactor multiplies both for Change.MayBeLarge. The result fits into one append.
+	largeFactor = 128
 	// progressVersion is the first number of an encoded Progress.
 	progressVersion = 0
 )
@@ -69,6 +72,8 @@ type Change struct {
 	Release int64   `json:"Release"` // the ID of a claim that has ended, or 0
 	// Drop is like Done, but fails with ErrDone or ErrClaimed.
 	Drop Offsets `json:"Drop"`
+	// MayBeLarge allows a result of more than SmallBytesMax. The coordinator's broker sets it.
+	MayBeLarge bool `json:"-"`
 }
 
 // Apply returns the progress after a change. It does not modify p.
@@ -92,14 +97,17 @@ func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
 			!old.isLive(now) && !old.IsSelective
 	})
 	// A change that ends a claim only moves its offsets to Done, so it always fits.
-	_, before := p.Stored()
-	_, after := next.Stored()
-	limit := max(selectiveBytesMax, len(before))
+	limit := selectiveBytesMax
 	if c.Release != 0 || c.Claim != nil && !c.Claim.IsSelective {
-		limit = textBytesMax
+		limit = SmallBytesMax
 	}
-	if len(after) > limit {
-		return p, ErrFragmented
+	if c.MayBeLarge {
+		limit *= largeFactor
+	}
+	if _, after := next.Stored(); len(after) > limit {
+		if _, before := p.Stored(); len(after) > len(before) {
+			return p, ErrFragmented
+		}
 	}
 	return next, nil
 }

@@ -175,6 +175,21 @@ func TestRedriveHistories(t *testing.T) {
 	}
 }
 
+func TestALargeProgressHoldsEveryOtherOfTwoMillionDeadLetters(t *testing.T) {
+	var every Offsets
+	for at := batch.Offset(1); at < 2_000_000; at += 2 {
+		every.add(span{at, at + 1})
+	}
+	if _, err := (Progress{}).Apply(&Change{Done: every}, 1); !errors.Is(err, ErrFragmented) {
+		t.Errorf("a small progress returns %v", err)
+	}
+	p, err := Progress{}.Apply(&Change{Done: every, MayBeLarge: true}, 1)
+	read, unreadable := ReadProgress(p.Stored())
+	if left := read.Done.Missing(0, 2_000_000); err != nil || unreadable != nil || left != 1_000_000 {
+		t.Errorf("%d dead letters are left: %v, %v", left, err, unreadable)
+	}
+}
+
 func TestFullProgressLeavesRoomForARedriveOfAll(t *testing.T) {
 	var p Progress
 	var err error

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -117,20 +118,36 @@ func (k *keeper) dateLetters() {
 	}
 }
 
-// lettersSince returns a time at or before those of the dead letters of a topic's groups.
+// lettersSince returns a time at or before those of the dead letters from a topic.
 func (k *keeper) lettersSince(ctx context.Context, topic *metadata.Topic) (clock.UnixMs, error) {
 	since, letters := k.n.now(), k.letters.Load()
 	if letters == nil {
 		return 0, ErrUnavailable
 	}
-	busy, err := k.n.findAllBusy(ctx, topic.Name, -1)
-	image, isRead := k.n.o.Replicas.Image(), map[*metadata.Topic]bool{nil: true}
-	for i := 0; i < len(busy) && err == nil; i++ {
-		if t := image.Topic(k.n.DeadLetterTopic(string(busy[i].Group))); !isRead[t] {
+	isElsewhere, err := k.unrelatedLetterTopics(ctx, topic)
+	for t := range k.n.o.Replicas.Image().EachTopic() {
+		if err == nil && !isElsewhere[t.Name] && k.n.o.Replicas.ConfigOf(t).AcceptsDeadLetters {
 			var oldest clock.UnixMs
 			oldest, err = letters.Since(ctx, t)
-			isRead[t], since = true, min(since, oldest)
+			since = min(since, oldest)
 		}
 	}
 	return since, err
+}
+
+// unrelatedLetterTopics returns the dead-letter topics that only the groups of other topics have.
+// One that no group has is not among them, because any group may have left dead jobs there.
+func (k *keeper) unrelatedLetterTopics(
+	ctx context.Context, topic *metadata.Topic,
+) (map[string]bool, error) {
+	groups, unlisted := k.n.List(ctx)
+	busy, err := k.n.findAllBusy(ctx, topic.Name, -1)
+	names := map[string]bool{}
+	for i := range groups {
+		names[groups[i].DeadLetterTopic] = true
+	}
+	for _, b := range busy {
+		delete(names, k.n.DeadLetterTopic(string(b.Group)))
+	}
+	return names, cmp.Or(unlisted, err)
 }

@@ -28,6 +28,10 @@ var FeatureEndedJobs = Feature{7, "ending jobs for all share groups"}
 // time from which its next run was moved.
 var FeatureInheritingEdits = Feature{7, "keeping an edited recurring record in its partition"}
 
+// FeatureLargeProgress lets the progress of a group's redrives exceed 32 KiB. An older coordinator
+// could not change such a progress, and would send it to clients that cannot decode it.
+var FeatureLargeProgress = Feature{7, "finishing many separate dead jobs"}
+
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }
 
