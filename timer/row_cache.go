@@ -102,6 +102,12 @@ func (r *rows) addChanged(changed []index.Row) (hasRisen bool) {
 	return !mu.risen.IsEmpty()
 }
 
+func (r *rows) addRisen(more Risen) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.risen.Add(more)
+}
+
 func (r *rows) takeRisen() (risen Risen) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -70,6 +70,12 @@ func (ap *applier) changeRow(c *staging.Command, at Offset) (err error) {
 // TakeRisen returns the cutoffs that have risen since its last call. A new leader reports all.
 func (s *Schedule) TakeRisen() Risen { return s.rows.takeRisen() }
 
+// RepeatRisen makes TakeRisen report pinned IDs again.
+func (s *Schedule) RepeatRisen(ids []string) {
+	s.rows.addRisen(Risen{IDs: ids, HasDead: true})
+	s.o.OnCutoffs()
+}
+
 // noteRows is called after a leader's index has stored rows, and before it reports that progress.
 func (s *Schedule) noteRows(changed []index.Row) {
 	hasRisen := s.rows.addChanged(changed)

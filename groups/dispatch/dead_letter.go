@@ -45,6 +45,7 @@ type deadLetterTask struct {
 	reasons  reasons
 	// spared has the replacement that each spared job has outlived. Its dead letter ignores that too.
 	spared map[batch.Offset]entry.Position
+	pinned map[string]entry.Cutoffs // as pin has read them
 }
 
 // deadLetterLoop writes dead letters for the queue's dead records, which were rejected or have
@@ -61,6 +62,7 @@ func (g *group) deadLetterLoop(q *queue) {
 		if task.settings.WritesDeadLetters && written > 0 {
 			if written, err = 0, task.pin(); err == nil {
 				written, err = task.write()
+				task.tidyAgain()
 			}
 		}
 		if isDownloading(err) && g.d.ctx.Err() == nil {

@@ -114,6 +114,8 @@ type ScheduleIDs interface {
 	// Pin keeps IDs within the reach of cancellations while their dead letters exist. It is called
 	// before those are written.
 	Pin(ctx context.Context, ids []string) error
+	// TidyAgain asks for the void dead letters with some IDs to be finished. It does not block.
+	TidyAgain(ids []string)
 }
 
 // Confirmation is the result of ScheduleIDs.Confirm. IsConfirmed is valid once Done is closed.

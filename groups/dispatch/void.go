@@ -70,6 +70,25 @@ func (d *Dispatcher) Tidy(
 	return err
 }
 
+// tidyAgain follows the write of the task's dead letters. The tidying for a cutoff that has risen
+// since pin may have come too early to find them.
+func (t *deadLetterTask) tidyAgain() {
+	var ids []string
+	var err error
+	for id, before := range t.pinned {
+		var now entry.Cutoffs
+		if err == nil { // Each failure takes a while.
+			now, err = t.q.log.Cutoffs([]byte(id))
+		}
+		if err != nil || now != before {
+			ids = append(ids, id)
+		}
+	}
+	if len(ids) > 0 {
+		t.q.log.TidyAgain(ids)
+	}
+}
+
 // pin pins the schedule IDs of the task's records, and drops the void ones from it and the ledger.
 func (t *deadLetterTask) pin() error {
 	g, q := t.g, t.q
@@ -84,7 +103,7 @@ func (t *deadLetterTask) pin() error {
 	var void []ledger.Dead
 	var buffer []byte
 	replaced := map[batch.Offset]entry.Position{}
-	t.spared = map[batch.Offset]entry.Position{}
+	t.spared, t.pinned = map[batch.Offset]entry.Position{}, map[string]entry.Cutoffs{}
 	r := readPlan{end: q.log.End(false), bytes: 1}
 	r.inspection.Unique = t.settings.IsUnique
 	r.cutoffs = func(offset batch.Offset, id []byte) (entry.Cutoffs, error) {
@@ -94,6 +113,9 @@ func (t *deadLetterTask) pin() error {
 		ids = append(ids, string(id))
 		c, err := q.log.Cutoffs(id)
 		replaced[offset] = c.Replaced
+		if _, isRead := t.pinned[string(id)]; !isRead {
+			t.pinned[string(id)] = c
+		}
 		return c, err
 	}
 	for i := 0; i < len(t.dead); i, _ = indexOf(r.from) {

@@ -22,6 +22,8 @@ type scheduleIDs struct {
 	isBehind     bool
 	pinErr       error
 	pinned       []string
+	onPin        func()
+	tidiedAgain  []string
 	claims       []batch.Offset
 	confirmation *confirmation
 	completed    map[batch.Offset]bool // nil stands for feature level 6
@@ -100,12 +102,21 @@ func (l *leaderLog) Claimed(from batch.Offset) {
 }
 
 func (l *leaderLog) Pin(_ context.Context, more []string) (err error) {
+	var onPin func()
 	l.p.withIDs(func(ids *scheduleIDs) {
 		if err = ids.pinErr; err == nil {
 			ids.pinned = append(ids.pinned, more...)
 		}
+		onPin = ids.onPin
 	})
+	if onPin != nil {
+		onPin()
+	}
 	return err
+}
+
+func (l *leaderLog) TidyAgain(more []string) {
+	l.p.withIDs(func(ids *scheduleIDs) { ids.tidiedAgain = append(ids.tidiedAgain, more...) })
 }
 
 // void stores a cancellation or a replacement of the jobs that have been delivered so far.
@@ -384,6 +395,24 @@ func TestOnlyAConfirmedLeaderHandsOutAJobWithAnID(t *testing.T) {
 		m.fetch(9, "") // It has another leader.
 		c.isConfirmed = true
 		m.fetch(9, "1-1:1")
+	})
+}
+
+func TestACancellationDuringTheWriteOfADeadLetterIsTidiedAgain(t *testing.T) {
+	s := defaults()
+	s.WritesDeadLetters, s.DeadLetterTopic = true, "dead"
+	withHarness(t, s, func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.withIDs(func(ids *scheduleIDs) { ids.onPin = func() { p.void("b", true) } })
+		p.deliver(named("ab")...)
+		m.fetch(9, "0-1:1")
+		m.ack(ledger.Reject, 0, 1)
+		w.flush()
+		p.withIDs(func(ids *scheduleIDs) {
+			if !slices.Equal(ids.tidiedAgain, []string{"b"}) {
+				t.Errorf("the IDs %v are tidied again", ids.tidiedAgain)
+			}
+		})
 	})
 }
 

@@ -164,7 +164,7 @@ func (x *Index) load() (s state, _ error) {
 	return s, cmp.Or(err, x.Log.Check())
 }
 
-// addRun indexes the beginning of a gap. After an error, it still stores what it has read.
+// addRun indexes the beginning of a gap. It stores what it has read before a failed read.
 func (x *Index) addRun(ctx context.Context, s *state, gap span) error {
 	gap.end = min(gap.end, (gap.first/generationOffsets+1)*generationOffsets)
 	entries, end, failed := x.read(ctx, gap)
@@ -178,7 +178,9 @@ func (x *Index) addRun(ctx context.Context, s *state, gap span) error {
 	}
 	s.cover(span{gap.first, end})
 	change.Set = append(change.Set, index.AuxPair{Key: stateKey(x.Kind), Value: s.encode()})
-	x.Store.AwaitRoom(ctx.Done())
+	if x.Store.AwaitRoom(ctx.Done()); ctx.Err() != nil { // On a full disk, the change could block.
+		return cmp.Or(failed, ctx.Err())
+	}
 	return cmp.Or(x.Store.Apply(&change), failed)
 }
 

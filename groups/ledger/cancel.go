@@ -27,8 +27,8 @@ func (c *Cancellation) count(state JobState) {
 	}
 }
 
-// Count adds the unfinished and unread records at some offsets to c. It leaves out those whose tags
-// are void already, unless they are running.
+// Count adds the unfinished and unread records at some offsets to c. It leaves out those that their
+// tags have ended already, unless they are running.
 func (l *Ledger) Count(c *Cancellation, offsets []batch.Offset, tags []Tag, at Moment) {
 	for _, offset := range offsets {
 		i, hasTag := slices.BinarySearchFunc(tags, offset,
@@ -39,7 +39,7 @@ func (l *Ledger) Count(c *Cancellation, offsets []batch.Offset, tags []Tag, at M
 			continue
 		}
 		for j := range l.Jobs(offset, offset+1, at) {
-			if !isVoid || j.State == JobAcquired {
+			if !isVoid || !tags[i].Ends(j.SparedBelow) || j.State == JobAcquired {
 				c.count(j.State)
 			}
 		}

@@ -60,6 +60,8 @@ func (l *leaderLog) Pin(ctx context.Context, ids []string) error {
 	return err
 }
 
+func (l *leaderLog) TidyAgain(ids []string) { l.p.Schedule().RepeatRisen(ids) }
+
 // expectRedriven keeps redriven jobs within the reach of cancellations, even after their pins end.
 func expectRedriven(p *partition.Partition, b batch.Batch) {
 	var hashes []uint64
