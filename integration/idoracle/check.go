@@ -25,6 +25,9 @@ const (
 	TooFewRuns     Complaint = "too few runs"
 	DuplicateTaken Complaint = "a duplicate was taken"
 	NotAtomic      Complaint = "not atomic"
+	Altered        Complaint = "not whole"
+	Shifted        Complaint = "shifted"
+	Moved          Complaint = "left its partition"
 )
 
 // Violation is something in the history of an ID that must not happen.
@@ -61,6 +64,7 @@ func Check(h *History) Result {
 			c.checkTiming(f)
 			c.checkCompletion(f)
 			c.checkIdentity(f)
+			c.checkContent(f)
 		}
 	}
 	c.checkOrigins()

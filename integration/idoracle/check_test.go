@@ -54,6 +54,20 @@ var deliveries = []twins{
 	{"a job is lost in one group", Lost, x, "ok x 5 g", "ok x 5 gh"},
 	{"a retry is lost", Lost, x + "ok x 5 g; fail x 5 h", "", "ok x 9 h"},
 	{"a record is lost", Lost, "", "put x 1 2", "put x 1 0"},
+	{
+		"a job that has used up its attempts is dropped", Lost, "alone;" + x + "fail x 5 g; fail x 6 g", "",
+		"job x 0 for=g; ok x 200 g",
+	},
+	{"a rejected job is dropped", Lost, "alone;" + x, "dead x 5 g", "drop x 5 g"},
+	{"a discarded job is redriven", RunsAgain, "alone;" + x + "job x 0 for=g; ok x 9 g", "drop x 5 g first", "dead x 5 g first"},
+	{
+		"a dead letter lacks its content", Altered, "alone;" + x + "dead x 5 g; job x 0 for=g; ok x 9 g", "letter 0 cut",
+		"letter 0",
+	},
+	{
+		"a job comes back without its content", Altered, "alone;" + x + "dead x 5 g", "job x 0 for=g cut; ok x 9 g",
+		"job x 0 for=g; ok x 9 g",
+	},
 }
 
 var cancellations = []twins{
@@ -83,21 +97,19 @@ var cancellations = []twins{
 	},
 	{
 		"an overdue record is delivered after its replacement", NotWithdrawn, "put x 1 2 pending=9;" + y + "ok y 30 gh",
-		"job x 1 at=22; ok x 60 gh", "job x 1 at=20; ok x 60 gh",
+		"job x 1 at=22", "job x 1 at=20",
 	},
-	{"a job is replaced without the config", Lost, x + y + "ok y 30 gh", "", "replace"},
-	{"a replaced job runs", NotWithdrawn, x + y + "ok x 30 gh; ok y 30 gh", "replace", ""},
-	{"a unique queue replaces", Lost, "replace; unique;" + x + y, "ok y 30 gh", "ok x 30 g; ok y 30 h"},
+	{"a unique queue replaces", Lost, "unique;" + x + y, "ok y 30 gh", "ok x 30 g; ok y 30 h"},
 	{"an acknowledged prefix misses a job", NotWithdrawn, x + "ok x 200 g", "prefix - 10 11 id=", "prefix - 10 0 id="},
 
 	{"unanswered, in one group", NotAtomic, x + "cancel - 10 0", "ok x 200 g", "ok x 200 gh"},
 	{"unanswered, after the recovery", NotAtomic, x + "cancel - 10 0", "ok x 200 g", "ok x 50 g"},
 	{
-		"unanswered, in one partition", NotAtomic, x + "put y 3 4; job y 1; cancel - 10 0; ok x 200 gh", "",
+		"unanswered, in one partition", NotAtomic, "all-unique;" + x + "put y 3 4; job y 1; cancel - 10 0; ok x 200 gh", "",
 		"ok y 200 gh",
 	},
 	{
-		"an unanswered put replaces nothing", NotAtomic, "replace;" + x + "put y 20 0; job y 1; ok y 200 gh",
+		"an unanswered put replaces nothing", NotAtomic, x + "put y 20 0; job y 1; ok y 200 gh",
 		"ok x 200 gh", "",
 	},
 	{"an aborted cancellation applies", NotAtomic, x + "cancel - 10 0 txn=t aborted", "", "ok x 20 gh"},
@@ -108,6 +120,77 @@ var cancellations = []twins{
 	{
 		"half a commit of cancellations", NotAtomic,
 		x + "put y 1 2 id=b; job y 0; cancel - 10 0 txn=t; cancel - 10 0 txn=t id=b; ok x 200 gh", "", "ok y 200 gh",
+	},
+}
+
+// These are the beginnings of histories in which y replaces x from 20 to 21.
+const (
+	replaced = "alone; steady;" + x + y + "ok y 30 g;"
+	// spared has an attempt that runs from 15 to 24, and fails.
+	spared = replaced + "fail x 15 g done=24;"
+)
+
+// replacements are about the rule that a single record ends every earlier job that is not running.
+var replacements = []twins{
+	{"a ready job is not replaced", NotWithdrawn, replaced, "ok x 30 g", ""},
+	{"a retrying job is not replaced", NotWithdrawn, replaced + "fail x 5 g", "ok x 30 g", ""},
+	{"a dead job is not replaced", NotWithdrawn, replaced + "dead x 5 g; fetch 19 22 g", "job x 0 for=g at=150; ok x 200 g", ""},
+	{"a job is replaced in only one queue", NotWithdrawn, x + y + "ok y 30 gh", "ok x 30 h", ""},
+	{"a running job loses its retry", Lost, spared, "", "ok x 30 g"},
+	{"a running job loses its dead letter", Lost, replaced + "dead x 15 g done=24", "", "job x 0 for=g; ok x 200 g"},
+	{
+		"a running copy loses its retry", Lost, replaced + "dead x 5 g; job x 0 for=g; fail x 15 g done=24", "",
+		"ok x 30 g",
+	},
+	{"a failover forgets that a job was spared", Lost, spared, "fault 22 23", "fault 17 18"},
+	{
+		"a job under one leader is not spared", Lost, "alone;" + x + y + "ok y 30 g; fail x 15 g done=24", "steady",
+		"elected",
+	},
+	{"a job within its lock is not spared", Lost, replaced, "fail x 15 g done=24", "fail x 5 g done=24"},
+	{"a job that began first is not spared", Lost, replaced, "fail x 19 g done=24", "fail x 20 g done=24"},
+	{"a job that began later is spared", NotWithdrawn, replaced + "ok x 30 g", "fail x 22 g", "fail x 20 g"},
+	{"a job that has failed is spared", NotWithdrawn, replaced + "ok x 30 g", "fail x 5 g", "fail x 5 g unconfirmed"},
+	{
+		"an earlier attempt spares a job", NotWithdrawn, replaced + "fail x 5 g unconfirmed; ok x 30 g", "fail x 17 g",
+		"",
+	},
+	{"a job that no fetch has locked is spared", NotWithdrawn, replaced + "ok x 30 g", "fetch 18 19 g exact", "fetch 18 19 g"},
+	{
+		"a job that a steady leader has not handed out is spared", NotWithdrawn,
+		replaced + "fetch 18 19 g exact; ok x 30 g", "fault 5 6", "fault 17 18",
+	},
+	{
+		"a job in its backoff is spared", NotWithdrawn, replaced + "fail x 15 g; fetch 18 22 g; ok x 30 g", "backoff 9",
+		"backoff 2",
+	},
+	{
+		"a job is spared for one retry only", Lost, replaced + "fail x 5 g unconfirmed; fail x 30 g", "", "ok x 40 g",
+	},
+	{
+		"a job is spared in another group", NotWithdrawn, "steady;" + x + y + "ok y 30 gh; fail x 15 g done=24",
+		"ok x 30 gh", "ok x 30 g",
+	},
+	{
+		"a second replacement misses a spared job", NotWithdrawn,
+		"alone; steady;" + x + y + "fail x 15 g done=24; put z 26 27; job z 0; ok z 31 g",
+		"ok x 30 g", "",
+	},
+	{
+		"a second replacement ends a running job", Lost,
+		"alone; steady;" + x + y + "fail x 15 g done=24; put z 22 23; job z 0; ok z 31 g", "", "ok x 30 g",
+	},
+	{
+		"a cancellation spares a running job", NotWithdrawn, "alone; steady;" + x + "fail x 15 g done=24; cancel - 20 21",
+		"ok x 30 g", "",
+	},
+	{
+		"a cancellation misses a spared job", NotWithdrawn,
+		"alone; steady;" + x + y + "fail x 15 g done=24; cancel - 26 27", "ok x 30 g", "",
+	},
+	{
+		"a record is delivered when its partition returns", NotWithdrawn,
+		"put x 1 2 pending=15; fault 10 40; job x 0 at=41; ok x 42 gh", "cancel - 20 21", "cancel - 20 0",
 	},
 }
 
@@ -152,16 +235,16 @@ var declarations = []twins{
 	},
 	{
 		"an edit drops a waiting run", Lost,
-		"replace;" + cron + "put d 12 13 every=5 count=3; job d.1 0; job d.2 0; ok d.1 40 g; ok d.2 40 g", "",
+		cron + "put d 12 13 every=5 count=3; job d.1 0; job d.2 0; ok d.1 40 g; ok d.2 40 g", "",
 		"ok c.1 40 g",
 	},
 	{
-		"a new series drops a dead run", Lost,
-		"replace;" + cron + "dead c.1 11 g; put d 12 13 every=5 count=1; job d.1 0; ok d.1 40 g", "",
+		"a new timetable drops a dead run", Lost,
+		cron + "dead c.1 11 g; put d 12 13 every=5 count=2; job d.1 0; ok d.1 40 g", "",
 		"job c.1 0 for=g; ok c.1 200 g",
 	},
 	{
-		"a single record spares the runs that it replaces", NotWithdrawn, "replace;" + cron + y + "ok y 30 g",
+		"a single record spares the runs that it replaces", NotWithdrawn, cron + y + "ok y 30 g",
 		"ok c.1 30 g", "",
 	},
 	{
@@ -170,7 +253,7 @@ var declarations = []twins{
 		"job d.3 0; ok d.3 40 g", "job d.3 0 extra; ok d.3 40 g",
 	},
 	{
-		"an edit repeats a run", TooManyRuns, cron + "ok c.1 11 g; put d 9 13 every=10 count=3; job d.2 1 at=30; ok d.2 40 g",
+		"an edit repeats a run", TooManyRuns, cron + "ok c.1 11 g; put d 9 13 every=10 count=3 key=k; job d.2 1 at=30; ok d.2 40 g",
 		"job d.1 1 due=10 at=12; ok d.1 40 g", "job d.1 1 at=20; ok d.1 40 g",
 	},
 	{
@@ -199,8 +282,46 @@ var declarations = []twins{
 		"job d.1 0; job d.2 0; ok d.1 70 g; ok d.2 70 g",
 	},
 	{
-		"no series begins with another timetable and count", TooFewRuns, ended + "put d 40 41 every=5 count=1", "",
+		"another timetable with a lower count begins a series", TooManyRuns, ended + "put d 40 41 every=5 count=1",
+		"job d.1 0; ok d.1 70 g", "",
+	},
+	{
+		"another timetable with a higher count begins a series", TooManyRuns,
+		ended + "put d 40 41 every=5 count=3; job d.1 0; ok d.1 70 g", "job d.2 0; job d.3 0; ok d.2 70 g; ok d.3 70 g", "",
+	},
+	{
+		"a higher count does not go on after the end", TooFewRuns, ended + "put d 40 41 every=10 count=3", "",
 		"job d.1 0; ok d.1 70 g",
+	},
+	{
+		"a lower count is ignored", TooManyRuns, cron + "ok c.1 11 g; put d 12 13 every=10 count=2; job d.1 0; ok d.1 40 g",
+		"job d.2 0; ok d.2 40 g", "",
+	},
+	{
+		"a delay revives an ended series", TooManyRuns, ended + "put d 40 41 every=10 count=2 delay=5",
+		"job d.1 0 at=50; ok d.1 51 g", "",
+	},
+	{
+		"a delay moves the next run", Shifted, cron + "put d 12 13 every=10 count=3 delay=5; ok c.1 11 g",
+		"job d.1 0 at=17; job d.2 0 at=27; ok d.1 40 g; ok d.2 40 g",
+		"job d.1 0 at=20; job d.2 0 at=30; ok d.1 40 g; ok d.2 40 g",
+	},
+	{
+		"a new series ignores its delay", Early, "alone; put c 1 2 every=10 count=1 delay=20",
+		"job c.1 0 at=11; ok c.1 30 g", "job c.1 0 at=22; ok c.1 30 g",
+	},
+	{
+		"a new first time revives an ended series", TooManyRuns, ended + "put d 40 41 every=10 count=2 first=45",
+		"job d.1 0 at=45; ok d.1 51 g", "",
+	},
+	{
+		"a new first time begins the count again", TooManyRuns, cron + "put d 12 13 every=10 count=3 first=15; " +
+			"job d.1 0 at=15; job d.2 0 at=25; ok c.1 40 g; ok d.1 40 g; ok d.2 40 g", "job d.3 0 at=35; ok d.3 40 g", "",
+	},
+	{
+		"an edit without a key moves a series", Moved,
+		cron + "job d.1 1 at=20; job d.2 1 at=30; ok c.1 40 g; ok d.1 40 g; ok d.2 40 g", "put d 12 13 every=10 count=3",
+		"put d 12 13 every=10 count=3 key=k",
 	},
 }
 
@@ -296,9 +417,13 @@ var accidents = []twins{
 		"", "skew 1",
 	},
 	{
+		"a record that is due at once is replaced without a pause", Lost, "put x 1 2 now;" + y + "ok y 30 gh", "",
+		"pauses",
+	},
+	{
 		"the immediate jobs of a batch replace each other", Lost,
 		"skew 1; put x 1 2 now stream=s; put y 1 2 now stream=s",
-		"job y 0; ok y 5 gh", "job x 0; job y 0; ok x 5 gh; ok y 5 gh",
+		"job y 0; ok y 5 gh", "job x 0; job y 0; ok y 5 gh",
 	},
 	{
 		"the immediate jobs of a transaction replace each other", Lost, "job y 0; ok y 5 gh",
@@ -336,21 +461,58 @@ var accidents = []twins{
 	},
 }
 
-// replays are about the rule that a reset or a later group replays every record.
+// done has a job that g has completed, long before any fault.
+const done = "steady;" + x + "ok x 5 g;"
+
+// replays are about the rule that a reset or a later group replays every job that was not ended before it completed.
 var replays = []twins{
-	{"a later queue skips a cancelled job", Lost, "later 30 31;" + x + "cancel - 10 11", "", "ok x 40 h"},
-	{"a later queue skips a replaced job", Lost, "later 30 31; replace;" + x + y + "ok y 40 gh", "", "ok x 40 h"},
+	{"a first queue runs a cancelled job", NotWithdrawn, "first 30 31;" + x + "cancel - 10 11", "ok x 40 h", ""},
+	{"a first queue runs a replaced job", NotWithdrawn, "first 30 31;" + x + y + "ok y 40 h", "ok x 40 h", ""},
+	{"a first queue skips a job", Lost, "first 30 31; cancel - 10 11;" + y, "", "ok y 40 h"},
+	{"a later queue runs a cancelled job", NotWithdrawn, "later 30 31;" + x + "cancel - 10 11", "ok x 40 h", ""},
+	{"a later queue runs a replaced job", NotWithdrawn, "later 30 31;" + x + y + "ok y 40 gh", "ok x 40 h", ""},
 	{
-		"a reset skips a completed job that was cancelled", Lost, "reset 30 31;" + x + "ok x 5 g; cancel - 10 11", "",
-		"ok x 40 h",
+		"a reset runs a dead job that was cancelled", NotWithdrawn, "reset 30 31;" + x + "cancel - 10 11; ok x 40 h",
+		"dead x 5 g", "ok x 5 g unconfirmed",
+	},
+	{
+		"a fault revives a cancelled job", NotWithdrawn, "reset 30 31;" + x + "cancel - 10 11; fault 11 12", "ok x 40 h",
+		"",
+	},
+	{
+		"a job that is cancelled during a reset runs", NotWithdrawn, "reset 30 31;" + x + "cancel - 29 32; ok x 40 h", "",
+		"ok x 5 g",
+	},
+	{"a reset skips a completed job that was cancelled", Lost, "reset 30 31;" + done + "cancel - 10 11", "", "ok x 40 h"},
+	{"a later queue skips a completed job that was replaced", Lost, "later 30 31;" + done + y + "ok y 40 gh", "", "ok x 40 h"},
+	{"a completion is forgotten", Lost, "reset 30 31;" + done + "cancel - 10 11", "fault 12 13", "fault 7 8"},
+	{
+		"a completion before a cancellation does not count", Lost, "reset 30 31; steady;" + x + "cancel - 10 11",
+		"ok x 5 g done=9", "ok x 5 g done=12",
+	},
+	{
+		"a later queue skips a spared job that has completed", Lost,
+		"later 30 31; steady;" + x + y + "ok y 40 gh; fail x 15 g done=24", "ok x 26 g", "ok x 50 g",
+	},
+	{
+		"a later queue runs a spared job that has not completed", NotWithdrawn,
+		"later 30 31; steady;" + x + y + "ok y 40 gh; fail x 15 g done=24; ok x 40 h", "ok x 50 g", "ok x 26 g",
+	},
+	{
+		"a cancelled job swallows its successor in a replay", Lost,
+		"reset 30 31; all-unique;" + x + "cancel - 10 11;" + y, "", "ok y 40 h",
+	},
+	{
+		"a reset replaces a job of a unique queue", Lost, "reset 30 31; all-unique;" + x + y + "ok y 40 h", "",
+		"ok x 35 h",
 	},
 	{
 		"a duplicate cancellation reaches a replay", Lost,
-		"reset 30 31;" + x + "cancel - 10 11 message=m; cancel - 40 41 message=m", "", "ok x 50 h",
+		"reset 30 31;" + done + "cancel - 10 11 message=m; cancel - 40 41 message=m", "", "ok x 50 h",
 	},
 	{
 		"a duplicate cancellation before a reset reaches its replay", Lost,
-		"reset 30 31;" + x + "cancel - 10 11 message=m; cancel - 20 21 message=m", "", "ok x 50 h",
+		"reset 30 31;" + done + "cancel - 10 11 message=m; cancel - 20 21 message=m", "", "ok x 50 h",
 	},
 	{
 		"a duplicate cancellation drops the replay of a later job", Lost,
@@ -362,8 +524,8 @@ var replays = []twins{
 		"cancel - 40 41", "cancel - 30 41",
 	},
 	{
-		"a later queue revives a job of the first", NotWithdrawn, "later 30 31;" + x + "cancel - 10 11", "ok x 40 gh",
-		"ok x 40 h",
+		"a later queue revives a job of the first", NotWithdrawn, "later 30 31;" + x + "cancel - 10 11", "ok x 40 g",
+		"",
 	},
 	{
 		"a replay runs one record twice", RunsAgain, "reset 30 31;" + x + "dead x 5 g; job x 0 for=g; ok x 40 h first",
@@ -392,10 +554,19 @@ var orders = []twins{
 		"a record overtakes in its producer's sequence", OutOfOrder, "put x 1 2 now stream=s; put y 1 2 now stream=s id=b",
 		"job y 0; job x 0; ok x 5 gh; ok y 5 gh", "job x 0; job y 0; ok x 5 gh; ok y 5 gh",
 	},
+	{
+		"a plain record overtakes in a transaction", OutOfOrder, "alone; put x 1 2 now txn=t stream=s;" +
+			"put y 1 2 plain txn=t stream=s id=b; job y 0; job x 0; ok y 5 g; ok x 6 g", "ordered", "",
+	},
+	{
+		"a plain record overtakes in a pause", OutOfOrder, "alone; ordered; pauses; put x 1 3 now; job y 0 key=k id=;" +
+			"job x 0 key=k; ok y 5 g; ok x 6 g", "put y 4 5 plain id=b", "put y 2 5 plain id=b",
+	},
 }
 
 func TestWrongHistories(t *testing.T) {
-	for _, c := range slices.Concat(deliveries, cancellations, declarations, identities, accidents, replays, orders) {
+	all := slices.Concat(deliveries, cancellations, replacements, declarations, identities, accidents, replays, orders)
+	for _, c := range all {
 		t.Run(c.name, func(t *testing.T) {
 			wantComplaints(t, c.both+";"+c.wrong, c.complaint)
 			wantComplaints(t, c.both+";"+c.right)

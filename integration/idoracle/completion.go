@@ -5,11 +5,11 @@ import "slices"
 // After the server has confirmed a job's success, its group does not get it again, and no redrive
 // brings it back. There are two exceptions to the second half. A success that is reported after the
 // lock has expired is confirmed even if the job has died. After a reset, a group reads both a job
-// and its earlier copies.
+// and its earlier copies. The same holds for a job that a worker has discarded.
 
 func (c *checker) checkCompletion(f *fact) {
 	for _, done := range f.attempts {
-		if done.Verdict != Succeeds || done.Confirmed == 0 {
+		if !done.endsJob() || done.Confirmed == 0 {
 			continue
 		}
 		readsCopies := slices.ContainsFunc(c.Groups,

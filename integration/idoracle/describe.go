@@ -17,6 +17,9 @@ func (o *Op) String() string {
 	}
 	add(o.Content != "", "content", o.Content)
 	add(o.recurs(), "timetable", o.Rule.Timetable)
+	add(o.recurs(), "key", o.Key)
+	add(o.Rule.First != 0, "first", seconds(o.Rule.First))
+	add(o.Delay != 0, "delay", o.Delay)
 	add(o.Rule.Count != 0, "count", o.Rule.Count)
 	add(o.Rule.Until != 0, "until", seconds(o.Rule.Until))
 	add(o.Overlap != "", "overlap", o.Overlap)
@@ -79,7 +82,9 @@ func (o *Op) outcome() string {
 	} else if o.Acked == 0 {
 		text = "unanswered"
 	}
-	if o.IsImmediate {
+	if o.IsPlain {
+		text += ", plain"
+	} else if o.IsImmediate {
 		text += ", due at once"
 	} else if o.PendingUntil > o.Invoked {
 		text += ", pending until " + seconds(o.PendingUntil)
@@ -88,7 +93,8 @@ func (o *Op) outcome() string {
 }
 
 func (j *Job) describe() string {
-	text := fmt.Sprintf("offset %d has %s, key %q, due %s", j.Offset, j.label(), j.Key, seconds(j.Due))
+	text := fmt.Sprintf("offset %d has %s, key %q, due %s, epoch %d", j.Offset, j.label(), j.Key,
+		seconds(j.Due), j.Epoch)
 	if j.IsExtra {
 		text += ", an extra run"
 	}

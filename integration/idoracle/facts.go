@@ -14,13 +14,15 @@ type fact struct {
 	isCertain    bool  // It was accepted.
 	jobs         []Job // including the redriven copies
 	attempts     []Attempt
+	// reaches remembers the results of reachOf, which every order asks for again.
+	reaches map[target]reach
 }
 
 // factsOf omits the jobs and attempts whose value no client has sent.
 func factsOf(h *History) (facts []*fact) {
 	byValue := map[string]*fact{}
 	for i, o := range h.Ops {
-		facts = append(facts, &fact{Op: o, index: i})
+		facts = append(facts, &fact{Op: o, index: i, reaches: map[target]reach{}})
 		if o.Kind == Put {
 			byValue[o.Value] = facts[i]
 		}

@@ -31,9 +31,10 @@ const (
 // Rule is the recurrence of a record. The zero value is that of a single record.
 type Rule struct {
 	// Timetable names the interval or the cron expression, and Every is the time between two runs.
-	// All declarations of an ID that name a first time name the same one.
 	Timetable string
 	Every     time.Duration
+	// First is the time that the record names for its first run, or 0.
+	First Time
 	// The record ends after Count runs, or at Until. It has one of the two.
 	Count int
 	Until Time
@@ -47,8 +48,16 @@ type Op struct {
 	Value string
 	// Content is the same for two puts with the same key, value and options, or else empty.
 	Content string
+	Key     string
+	// Digest is a checksum of the key and the whole value.
+	Digest  uint32
 	Rule    Rule
 	Overlap Overlap
+	// Delay is that of a recurring record.
+	Delay time.Duration
+	// IsPlain is set for a record without schedule headers. It is immediate, and its ID, which no
+	// other operation has, only names it in reports.
+	IsPlain bool
 	// IsImmediate is set for a single record without a delay.
 	IsImmediate bool
 	// PendingUntil is a time before which the record is certainly not due.
@@ -57,8 +66,8 @@ type Op struct {
 	Deadline Time
 	// MessageID is empty, or is shared only with operations on the same ID.
 	MessageID string
-	// In a transaction, Invoked and Acked are the times of the commit.
-	Invoked, Acked Time
+	// In a transaction, Invoked and Acked are the times of the commit, and Sent is earlier.
+	Sent, Invoked, Acked Time
 	// IsAborted is set if the operation was never sent, or its transaction was never committed.
 	IsAborted bool
 	// Stream names the sequence of one producer in one partition, or is empty. The acknowledgement
@@ -82,6 +91,9 @@ type Job struct {
 	Run
 	Offset  int64
 	ID, Key string
+	Digest  uint32
+	// Epoch is that of the leader that has appended the record.
+	Epoch int32
 	// Due and Appended are by a broker's clock, and may be 0 if they are unknown.
 	Due, Appended Time
 	// IsExtra is set for a run that a client has triggered.
@@ -90,14 +102,23 @@ type Job struct {
 	RedrivenFor string
 }
 
+// DeadLetter is a record of a dead-letter topic. Partition and Offset are those of its job.
+type DeadLetter struct {
+	Partition int32
+	Offset    int64
+	Digest    uint32
+}
+
 // Verdict is a worker's response to a job.
 type Verdict string
 
-// These are the verdicts. A rejected job is dead at once.
+// These are the verdicts. A rejected job is dead at once. Only a Kafka client discards a job, by
+// rejecting it in a group that is no queue.
 const (
-	Succeeds   Verdict = "succeeds"
-	Fails      Verdict = "fails"
-	IsRejected Verdict = "is rejected"
+	Succeeds    Verdict = "succeeds"
+	Fails       Verdict = "fails"
+	IsRejected  Verdict = "is rejected"
+	IsDiscarded Verdict = "is discarded"
 )
 
 // Attempt is a job that a worker has received.
@@ -114,6 +135,19 @@ type Attempt struct {
 	Door string
 }
 
+// Span is a period of the history.
+type Span struct{ From, To Time }
+
+// Fetch is a request for jobs, with or without a result. Its span has the times at which a leader
+// may have locked jobs for it.
+type Fetch struct {
+	Span
+	Group string
+	// IsExact is set if a leader that was steady has locked only the jobs of the worker's attempts.
+	// That is unknown if the response was lost. An HTTP poll also locks jobs that it puts back.
+	IsExact bool
+}
+
 // Note is an event that appears in reports, but is not checked.
 type Note struct {
 	ID, Text string
@@ -126,6 +160,8 @@ type Group struct {
 	// Queue is the name of the share group. Name is the same, except after a reset.
 	Name, Queue         string
 	IsUnique, IsOrdered bool
+	// Backoff is the least time between a failure and the next attempt.
+	Backoff time.Duration
 	// Invoked and Acked are the times of the creation or the reset, or 0 if that preceded the load.
 	Invoked, Acked Time
 	// IsAbandoned is set if a reset has ended the pass.
@@ -134,8 +170,8 @@ type Group struct {
 
 // History is what the clients of one topic have seen, up to the end of all jobs.
 type History struct {
-	// ReplacesJobs is the topic's config chronos.schedule.replace.jobs.
-	ReplacesJobs bool
+	// HasPauses is set if the topic's deliveries were paused at times.
+	HasPauses bool
 	// Lock is the lock duration of all groups.
 	Lock time.Duration
 	// Skew bounds the difference between any two clocks.
@@ -144,9 +180,13 @@ type History struct {
 	// Ops has the operations of each stream in their order.
 	Ops []Op
 	// Jobs has the jobs of each partition in their order.
-	Jobs     []Job
-	Attempts []Attempt
-	Notes    []Note
+	Jobs        []Job
+	Attempts    []Attempt
+	Fetches     []Fetch
+	DeadLetters []DeadLetter
+	// Faults has the times in which brokers were disturbed.
+	Faults []Span
+	Notes  []Note
 	// Recovered is a time after all operations, at which no server was still working on one. By
 	// Drained, all jobs had ended.
 	Recovered, Drained Time
@@ -154,6 +194,8 @@ type History struct {
 
 // slack bounds the error of a time that a broker has read, which is in whole milliseconds.
 func (h *History) slack() time.Duration { return h.Skew + 2*time.Millisecond }
+
+func (s Span) overlaps(other Span) bool { return s.From <= other.To && other.From <= s.To }
 
 func (o *Op) concerns(id string) bool {
 	return o.ID == id || o.Kind == CancelPrefix && strings.HasPrefix(id, o.ID)
@@ -165,5 +207,8 @@ func (j *Job) isCopy() bool { return j.RedrivenFor != "" }
 
 // isFor reports whether a group has to read the record.
 func (j *Job) isFor(g Group) bool { return !j.isCopy() || j.RedrivenFor == g.Queue }
+
+// endsJob reports whether the worker has asked for neither a retry nor a dead letter.
+func (a Attempt) endsJob() bool { return a.Verdict == Succeeds || a.Verdict == IsDiscarded }
 
 func (g *Group) isAfterReset() bool { return g.Name != g.Queue }

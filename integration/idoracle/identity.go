@@ -6,7 +6,7 @@ package idoracle
 
 func (c *checker) checkIdentity(f *fact) {
 	for _, j := range f.jobs {
-		if j.ID != f.ID {
+		if f.IsPlain && j.ID != "" || !f.IsPlain && j.ID != f.ID {
 			c.report(f.ID, LostIdentity, "%s has the ID %q at offset %d", j.label(), j.ID, j.Offset)
 		}
 		for _, g := range c.Groups {

@@ -3,11 +3,12 @@ package idoracle
 import "slices"
 
 // Every accepted single record is delivered, unless a later operation or its deadline explains its
-// absence. A record that is due at once is not pending, so no put replaces it, unless an untrusted
-// clock has held it up. Even then, a record of its own batch does not.
+// absence. A record that is due at once is not pending, so no put keeps it from the topic, unless a
+// pause or an untrusted clock has held it up. Under such a clock, one of its own batch does not.
 //
 // Every job runs to its success in each group, unless a later operation reaches it, its deadline
-// passes, or it arrives while another job holds its ID.
+// passes, a worker discards it, or it arrives while another job holds its ID. Dead jobs are
+// redriven before the end, so a job that has used up its attempts is no exception, in any group.
 
 func (s *search) hasNoLoss(order []*fact) bool {
 	for i, r := range order {
@@ -20,12 +21,10 @@ func (s *search) hasNoLoss(order []*fact) bool {
 			return s.fail(0, Lost, "%s was never delivered, and no operation explains that", r)
 		}
 		for _, g := range s.Groups {
-			if g.IsAbandoned || s.highestReach(later, g) != never {
-				continue
-			}
 			for _, j := range r.jobs {
-				hasSucceeded := r.hasAttempt(j.Run, g, func(a Attempt) bool { return a.Verdict == Succeeds })
-				if !j.isCopy() && !hasSucceeded && !s.mayBeSkipped(order, r, j, g) {
+				isOwed := !g.IsAbandoned && !j.isCopy() && !r.hasAttempt(j.Run, g, Attempt.endsJob)
+				if isOwed && s.highestReach(later, target{r, j.Run, g}) == never &&
+					!s.mayBeSkipped(order, r, j, g) {
 					return s.fail(0, Lost, "%s of %s never succeeded in %s, and nothing explains that",
 						j.label(), r, g.Name)
 				}
@@ -37,18 +36,11 @@ func (s *search) hasNoLoss(order []*fact) bool {
 
 // mayWithdraw reports whether p may have kept the earlier record r from its delivery.
 func (h *History) mayWithdraw(p, r *fact) bool {
-	if p.Kind != Put || !r.IsImmediate {
+	if p.Kind != Put || !r.IsImmediate || h.HasPauses {
 		return true
 	}
 	sharesBatch := r.Stream != "" && p.Stream == r.Stream && p.Invoked == r.Invoked
 	return h.Skew > 0 && !sharesBatch
-}
-
-func (s *search) highestReach(ops []*fact, g Group) (highest reach) {
-	for _, p := range ops {
-		highest = max(highest, s.reachOf(p, g))
-	}
-	return highest
 }
 
 // mayBeSkipped reports whether the job j of r may have arrived while another one held its ID, in a
@@ -63,7 +55,7 @@ func (s *search) mayBeSkipped(order []*fact, r *fact, j Job, g Group) bool {
 		excludes := g.IsUnique || r.Overlap == Skip && p.Overlap == Skip
 		for _, first := range p.jobs {
 			isAhead := first.Partition == j.Partition && first.Offset < j.Offset && !first.isCopy()
-			if excludes && isAhead && s.mayHoldID(p, first, g, arrived, s.highestReach(order[i+1:], g)) {
+			if excludes && isAhead && s.mayHoldID(p, first, g, arrived, order[i+1:]) {
 				return true
 			}
 		}
@@ -72,8 +64,16 @@ func (s *search) mayBeSkipped(order []*fact, r *fact, j Job, g Group) bool {
 }
 
 // mayHoldID reports whether the job j of p may have held its ID at a time or later. A job holds its
-// ID only while it can still start. withdrawn is the reach of the operations after p.
-func (h *History) mayHoldID(p *fact, j Job, g Group, at Time, withdrawn reach) bool {
+// ID only while it can still start. later has the operations after p.
+func (h *History) mayHoldID(p *fact, j Job, g Group, at Time, later []*fact) bool {
+	t, withdrawn := target{p, j.Run, g}, never
+	for _, o := range later {
+		if !g.follows(o) {
+			withdrawn = max(withdrawn, h.reachOf(o, t))
+		} else if h.reachOf(o, t) == always {
+			return false // The group has never had the job.
+		}
+	}
 	hasFinished := p.hasAttempt(j.Run, g, func(a Attempt) bool {
 		return a.Offset == j.Offset && a.Verdict != Fails && a.Confirmed != 0 && a.Confirmed < at
 	})

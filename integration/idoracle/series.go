@@ -3,41 +3,41 @@ package idoracle
 import "slices"
 
 // The declarations of a recurring record form a series, whose runs they share. Repeating or editing
-// a declaration adds no run, also after the series has ended, and drops none. A new series begins
-// after a cancellation, or with another timetable together with another count.
-// A single record ends a series too.
+// a declaration adds no run, also after the series has ended, and drops none. All runs count toward
+// the latest count, whatever else has changed. Only a cancellation or a single record ends a
+// series, so that the next declaration begins another.
+//
+// A delay puts off the first run of a new series, and moves no other. A pending series stays in its
+// partition until its key changes.
 
 func (s *search) hasRightRuns(order []*fact) bool {
 	first := 0 // of the current series
 	for i, f := range order {
-		switch {
-		case !f.recurs():
+		if !f.recurs() {
 			first = i + 1
 			continue
-		case i > first && f.departsFrom(order[i-1]):
-			first = i
 		}
-		if !s.addsNoRun(order[first : i+1]) {
+		series := order[first : i+1]
+		if !s.addsNoRun(series) || !s.keepsTimes(series) || !s.keepsPartition(series) {
 			return false
 		}
 	}
 	return first == len(order) || s.dropsNoRun(order[first:])
 }
 
-func (f *fact) departsFrom(earlier *fact) bool {
-	return f.Rule.Timetable != earlier.Rule.Timetable && f.Rule.Count != earlier.Rule.Count
+func (f *fact) hasTimetableOf(other *fact) bool {
+	return f.Rule.Timetable == other.Rule.Timetable && f.Rule.First == other.Rule.First
 }
 
 // addsNoRun checks the runs of the last declaration of a series against those before it.
 func (s *search) addsNoRun(series []*fact) bool {
 	last := series[len(series)-1]
-	runs, countMax, isRetimed := []Job(nil), 0, false
+	runs, isRetimed := []Job(nil), false
 	for _, f := range series {
-		runs, countMax = append(runs, f.runs()...), max(countMax, f.Rule.Count)
-		isRetimed = isRetimed || f.Rule.Timetable != last.Rule.Timetable
+		runs, isRetimed = append(runs, f.runs()...), isRetimed || !f.hasTimetableOf(last)
 	}
-	if last.Rule.Count > 0 && len(runs) > countMax {
-		return s.fail(0, TooManyRuns, "a series of %d has %d runs with those of %s", countMax,
+	if last.Rule.Count > 0 && len(last.runs()) > 0 && len(runs) > last.Rule.Count {
+		return s.fail(0, TooManyRuns, "a series of %d has %d runs with those of %s", last.Rule.Count,
 			len(runs), last)
 	}
 	for _, j := range last.runs() {
@@ -62,24 +62,70 @@ func (h *History) hasEndedBefore(f *fact, series []*fact) bool {
 	})
 }
 
+// keepsTimes checks the due times of the last declaration's runs.
+func (s *search) keepsTimes(series []*fact) bool {
+	last := series[len(series)-1]
+	isEdited := slices.ContainsFunc(series, func(f *fact) bool { return f.Rule != last.Rule })
+	for _, j := range last.runs() {
+		if len(series) == 1 && last.Delay > 0 && j.Due < last.Invoked+last.Delay-s.slack() {
+			return s.fail(0, Early, "%s is due before the delay of %s has passed", j.label(), last)
+		}
+		for _, f := range series {
+			isOff := func(o Job) bool { return min(j.Due, o.Due) > 0 && (j.Due-o.Due)%f.Rule.Every != 0 }
+			if !isEdited && slices.ContainsFunc(f.runs(), isOff) {
+				return s.fail(0, Shifted, "%s is out of step with the runs of %s", j.label(), f)
+			}
+		}
+	}
+	return true
+}
+
+// keepsPartition compares the last declaration's runs with those since the series has got its key,
+// or has gone on after an end.
+func (s *search) keepsPartition(series []*fact) bool {
+	runs, home := 0, []Job(nil)
+	for i, f := range series {
+		if i > 0 && s.mayMove(f, series[i-1], runs) {
+			home = nil
+		}
+		runs, home = runs+len(f.runs()), append(home, f.runs()...)
+	}
+	for _, j := range home {
+		if j.Partition != home[0].Partition {
+			return s.fail(0, Moved, "%s is in another partition than %s", j.label(), home[0].label())
+		}
+	}
+	return true
+}
+
+// mayMove reports whether f has another key than the declaration before it, or may have found the
+// series ended after a number of runs.
+func (h *History) mayMove(f, before *fact, runs int) bool {
+	if f.Key != "" && f.Key != before.Key {
+		return true
+	}
+	if before.Rule.Count > 0 {
+		return runs >= before.Rule.Count
+	}
+	return f.inForce+before.Rule.Every+h.slack() > before.Rule.Until
+}
+
 // dropsNoRun checks that a series which nothing has stopped runs to its end.
 func (s *search) dropsNoRun(series []*fact) bool {
-	last, timetable := series[len(series)-1], series[0].Rule.Timetable
-	runs, countMin, everyMax, latest := 0, last.Rule.Count, Time(0), Time(0)
-	for _, f := range series {
-		countMin, everyMax = min(countMin, f.Rule.Count), max(everyMax, f.Rule.Every)
-		if f.Rule.Timetable != timetable { // The edit may have put off the next run.
-			timetable, latest = f.Rule.Timetable, max(latest, f.inForce)
+	last := series[len(series)-1]
+	runs, everyMax, latest := 0, Time(0), Time(0)
+	for i, f := range series {
+		everyMax = max(everyMax, f.Rule.Every)
+		if i > 0 && !f.hasTimetableOf(series[i-1]) { // The edit may have put off the next run.
+			latest = max(latest, f.inForce)
 		}
 		for _, j := range f.runs() {
 			runs, latest = runs+1, max(latest, j.Appended)
 		}
 	}
-	if len(last.runs()) > 0 { // No lower count had ended the series.
-		countMin = last.Rule.Count
-	}
-	if runs < countMin {
-		return s.fail(0, TooFewRuns, "a series of %d ends after %d runs with %s", countMin, runs, last)
+	if runs < last.Rule.Count {
+		return s.fail(0, TooFewRuns, "a series of %d ends after %d runs with %s", last.Rule.Count, runs,
+			last)
 	}
 	// After an outage, one late run stands for all that were missed.
 	horizon := last.Rule.Until - everyMax - s.slack()

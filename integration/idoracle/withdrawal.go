@@ -13,11 +13,8 @@ func (s *search) isObeyed(p *fact, inForce Time, earlier []*fact, left int) bool
 			return s.fail(left, NotWithdrawn, "%s was delivered after %s was in force", j.label(), p)
 		}
 		for _, g := range s.Groups {
-			if s.reachOf(p, g) != always {
-				continue
-			}
 			for _, a := range r.attempts {
-				if a.Group == g.Name && a.Began > inForce {
+				if a.Group == g.Name && a.Began > inForce && s.reachOf(p, target{r, a.Run, g}) == always {
 					return s.fail(left, NotWithdrawn,
 						"%s got %s from a fetch that began %s after %s was in force", g.Name, a.label(),
 						a.Began-inForce, p)

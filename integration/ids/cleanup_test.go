@@ -7,12 +7,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/chronosdb/chronosdb/integration/idoracle"
 )
 
-// Under load, some job always holds the floor back. This file lets the queues catch up before the last redrive, until
-// the leaders have forgotten the finished jobs and cleaning has deleted their rows. Only the pins then connect a dead
-// job with its cancellation, whether that came before or comes now.
+// Under load, some job always holds the floor back. This file lets the queues catch up before the last redrive, and
+// deletes the topic's records as retention would, until the leaders have forgotten the finished jobs and cleaning has
+// deleted their rows. Only the pins then connect a dead job with its cancellation, whether that came before or comes
+// now, and only its dead letter has its content.
 
 const (
 	// lateCancelsMax bounds the cancellations of dead jobs, each of which excuses any loss of its ID.
@@ -22,7 +26,11 @@ const (
 
 func (r *run) cancelAfterCleanup(rng *rand.Rand) {
 	r.must("finish the jobs", func() error { return r.checkFinished(rng) })
+	r.must("read the topic", func() error { return r.readJobs(rng) })
 	before := r.paths.DeletedRows.Load()
+	for partition := range int32(partitions) {
+		r.must("delete the records", func() error { return r.deleteRecords(rng, partition) })
+	}
 	// Cleaning may have deleted every row already. A prefix always gets one, which is the last to go.
 	r.must("store a row", func() error {
 		return r.call(rng, "/v1/schedules/cancel", object{"topic": topic, "id_prefix": "filler"}, nil)
@@ -42,6 +50,25 @@ func (r *run) cancelAfterCleanup(rng *rand.Rand) {
 		time.Sleep(raceWaitMax / 2)
 	}
 	r.must("cancel the filler", func() error { return r.postSchedule(rng, 0, "", object{"cancel": "filler"}) })
+}
+
+// deleteRecords empties a partition. The history keeps the jobs that were read before.
+func (r *run) deleteRecords(rng *rand.Rand, partition int32) error {
+	node, err := r.leader(rng, partition)
+	if err != nil {
+		return err
+	}
+	request := kmsg.NewPtrDeleteRecordsRequest()
+	request.Topics = []kmsg.DeleteRecordsRequestTopic{{
+		Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: -1}},
+	}}
+	var response kmsg.DeleteRecordsResponse
+	if err := r.ask(node, requestMax, request, &response); err != nil {
+		return err
+	}
+	p := response.Topics[0].Partitions[0]
+	r.logStarts[partition] = p.LowWatermark
+	return kerr.ErrorForCode(p.ErrorCode)
 }
 
 // fillStagingLogs gives cleaning a reason to run. The records replace each other, and none is ever delivered.

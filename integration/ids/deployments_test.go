@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,6 +33,8 @@ type declaration struct {
 	// The record has either a count, or a first time and an end time.
 	count            int
 	firstMs, untilMs int64
+	// A record with a count may have a delay in place of a first time, or compute its first time at each start.
+	delay, firstIn time.Duration
 }
 
 type application struct {
@@ -43,13 +46,19 @@ type application struct {
 func (a *application) newDeclaration(rng *rand.Rand, hasEndTime bool) declaration {
 	a.plan.mu.Lock()
 	a.plan.declared++
-	d := declaration{id: fmt.Sprint("d", a.plan.declared), partition: rng.Int32N(partitions), count: 2 + rng.IntN(5)}
+	d := declaration{id: fmt.Sprint("d", a.plan.declared), partition: rng.Int32N(partitions), count: newCount(rng)}
 	a.plan.mu.Unlock()
 	if chance(rng, 40) {
 		d.key = d.id
 	}
-	if hasEndTime || chance(rng, 40) {
-		d.firstMs = time.Now().Add(between(rng, 0, raceWaitMax)).UnixMilli()
+	soon := between(rng, time.Millisecond, raceWaitMax).Truncate(time.Millisecond)
+	switch roll := rng.IntN(100); {
+	case hasEndTime || roll < 20:
+		d.firstMs = time.Now().Add(soon).UnixMilli()
+	case roll < 45:
+		d.delay = 2 * soon
+	case roll < 70:
+		d.firstIn = soon
 	}
 	if hasEndTime {
 		d.count, d.untilMs = 0, d.firstMs+between(rng, 500*time.Millisecond, 2*time.Second).Milliseconds()
@@ -58,10 +67,12 @@ func (a *application) newDeclaration(rng *rand.Rand, hasEndTime bool) declaratio
 	return d
 }
 
+func newCount(rng *rand.Rand) int { return 2 + rng.IntN(9) }
+
 // retime chooses another timetable.
 func (d *declaration) retime(rng *rand.Rand) {
 	all := []string{"200ms", "300ms"}
-	if d.firstMs == 0 && d.count < 4 {
+	if d.firstMs == 0 && d.delay+d.firstIn == 0 && d.count < 5 {
 		all = append(all, everySecond)
 	}
 	all = slices.DeleteFunc(all, func(timetable string) bool { return timetable == d.timetable })
@@ -77,8 +88,8 @@ func (a *application) edit(rng *rand.Rand, d *declaration) {
 	if roll >= 20 && roll < 45 {
 		d.retime(rng)
 	}
-	if roll >= 38 && roll < 52 && d.count > 0 {
-		d.count = 2 + (d.count-1+rng.IntN(4))%5 // another one
+	if roll >= 33 && roll < 58 && d.count > 0 {
+		d.count = []int{newCount(rng), max(d.count-1-rng.IntN(3), 1)}[rng.IntN(2)]
 	}
 	if roll >= 93 {
 		s := step{Op: &idoracle.Op{Kind: idoracle.Cancel, ID: d.id, Door: "deployment"}}
@@ -144,8 +155,17 @@ func (a *application) stepOf(d declaration, door string) step {
 		s.Rule.Every, _ = time.ParseDuration(d.timetable) // The other timetables are durations.
 		s.schedule["every"] = d.timetable
 	}
+	if d.firstIn != 0 {
+		d.firstMs = time.Now().Add(d.firstIn).UnixMilli()
+	}
 	if d.firstMs != 0 {
-		s.first, s.schedule["ts"] = a.timeOf(d.firstMs), fmt.Sprint(d.firstMs)
+		s.Rule.First, s.schedule["ts"] = a.timeOf(d.firstMs), fmt.Sprint(d.firstMs)
+		if s.notBefore = s.Rule.First; d.firstIn != 0 { // A first time that is in step keeps the pending run.
+			s.notBefore -= s.Rule.Every
+		}
+	}
+	if s.Delay = d.delay; d.delay != 0 {
+		s.schedule["delay"] = fmt.Sprint(d.delay.Milliseconds(), "ms")
 	}
 	if d.count > 0 {
 		s.schedule["count"] = fmt.Sprint(d.count)
@@ -169,6 +189,9 @@ func (all *tally) addDeployments(r *run) {
 	for _, o := range r.history.Ops {
 		earlier, isRepeated := first[o.ID]
 		hasRun := slices.ContainsFunc(r.history.Jobs, func(j idoracle.Job) bool { return j.Value == o.Value })
+		if isRepeated && o.Content != "" && o.Acked != 0 {
+			all.addRedeclaration(&o, &earlier)
+		}
 		switch {
 		case o.Content == "" || o.Acked == 0:
 		case !isRepeated:
@@ -184,4 +207,20 @@ func (all *tally) addDeployments(r *run) {
 	all.add(effect{deployments, "edits"}, edits)
 	all.add(effect{deployments, "starts after a count"}, afterCount)
 	all.add(effect{deployments, "starts after an end time"}, afterEnd)
+}
+
+// addRedeclaration counts the differences that must neither begin a series anew nor move it.
+func (all *tally) addRedeclaration(o, earlier *idoracle.Op) {
+	for name, differs := range map[string]bool{
+		"delays":              o.Delay != 0,
+		"new first times":     o.Rule.First != earlier.Rule.First,
+		"lower counts":        o.Rule.Count < earlier.Rule.Count,
+		"edits without a key": o.Key == "" && o.Content != earlier.Content && strings.Contains(o.Door, "Kafka"),
+	} {
+		n := 0
+		if differs {
+			n = 1
+		}
+		all.add(effect{deployments, name}, n)
+	}
 }

@@ -1,7 +1,8 @@
 // Package ids tests the rules of schedule IDs and jobs from end to end. Clients reuse a few IDs
-// through every door, and an application declares its recurring records at each start. Meanwhile,
-// workers are held back, queues are reset or created, and brokers fail. At the end, all dead jobs
-// are redriven, the queues are drained, and package idoracle judges what the clients have seen.
+// through every door, running jobs replace themselves, and an application declares its recurring
+// records at each start. Meanwhile, workers are held back, queues are reset or created, the topic
+// is paused, a partition is offline, and brokers fail. At the end, all dead jobs are redriven, the
+// queues are drained, and package idoracle judges what the clients have seen.
 //
 // TestSimulatedQueues runs complete servers in one process, with power cuts, lost indexes,
 // isolated and deposed leaders, skewed clocks and outages of the store. TestRealBrokers kills and
@@ -22,5 +23,6 @@
 //	-ids.without A  features to leave out, separated by commas
 //	-ids.logs       print the servers' warnings
 //
-// Without the features reuse and deployments, each ID has one record and no cancellation.
+// Without the features reuse, deployments, successors and offline, each ID has one record and no
+// cancellation.
 package ids

@@ -2,6 +2,7 @@ package ids
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/integration/idoracle"
 )
@@ -11,10 +12,10 @@ import (
 // effects counts how often a feature has made a difference in a history that the oracle has accepted. Deployments
 // have several counts, and the other features without an entry only set up the site or its clients.
 var effects = map[feature]func(r *run) int{
-	reuse:       explained(func(h *idoracle.History) { h.Ops = withoutKind(h.Ops, idoracle.Cancel) }),
-	prefixes:    explained(func(h *idoracle.History) { h.Ops = withoutKind(h.Ops, idoracle.CancelPrefix) }),
-	replacement: explained(func(h *idoracle.History) { h.ReplacesJobs = false }),
-	uniqueness:  explainedByGroups(func(g *idoracle.Group) { g.IsUnique = false }),
+	reuse:      explained(func(h *idoracle.History) { h.Ops = withoutKind(h.Ops, idoracle.Cancel) }),
+	prefixes:   explained(func(h *idoracle.History) { h.Ops = withoutKind(h.Ops, idoracle.CancelPrefix) }),
+	successors: sparedJobs,
+	uniqueness: explainedByGroups(func(g *idoracle.Group) { g.IsUnique = false }),
 	transactions: func(r *run) int {
 		return count(r.history.Ops, func(o idoracle.Op) bool { return o.Transaction != "" && o.Acked != 0 })
 	},
@@ -41,7 +42,20 @@ var effects = map[feature]func(r *run) int{
 	},
 	resets:     revived(func(g *idoracle.Group) bool { return g.Name != g.Queue }),
 	laterQueue: revived(func(g *idoracle.Group) bool { return g.Name == g.Queue }),
-	cleanup:    func(r *run) int { return int(min(r.paths.DeletedRows.Load(), r.paths.NeededPins.Load())) },
+	firstQueue: func(r *run) int { return leftOut(r, func(g *idoracle.Group) bool { return g.Name == "first" }) },
+	joinedGroup: func(r *run) int {
+		return count(r.history.Jobs, func(j idoracle.Job) bool { return j.RedrivenFor == "joined" && isDoomed(j.Value) })
+	},
+	largeJobs: func(r *run) int {
+		return count(r.history.Jobs, func(j idoracle.Job) bool { return j.RedrivenFor != "" && isLarge(j.Value) })
+	},
+	offline: func(r *run) int {
+		wasSent := func(o idoracle.Op) bool { return strings.HasPrefix(o.Door, offlineDoor) && !o.IsAborted }
+		return count(r.history.Ops, wasSent)
+	},
+	plainRecords: plainBehindHeld,
+	pauses:       explained(func(h *idoracle.History) { h.HasPauses = false }),
+	cleanup:      func(r *run) int { return int(min(r.paths.DeletedRows.Load(), r.paths.NeededPins.Load())) },
 }
 
 func (all *tally) addFeatures(r *run) {

@@ -40,7 +40,7 @@ const (
 	history      feature = "history"
 	tiering      feature = "tiering"
 	moves        feature = "moves"
-	replacement  feature = "replacement"
+	successors   feature = "successors" // Running jobs replace themselves.
 	prefixes     feature = "prefixes"
 	abandonment  feature = "abandonment"
 	twoGroups    feature = "two-groups"
@@ -52,7 +52,14 @@ const (
 	deployments  feature = "deployments"
 	resets       feature = "resets"
 	laterQueue   feature = "later-queue"
-	cleanup      feature = "cleanup" // Dead jobs are cancelled after the servers have forgotten all finished ones.
+	cleanup      feature = "cleanup"      // Dead jobs are cancelled after the servers have forgotten all finished ones.
+	httpWorkers  feature = "http-workers" // Without them, the oracle knows more of the locks.
+	firstQueue   feature = "first-queue"  // The topic has no group until the middle of the load.
+	joinedGroup  feature = "joined-group" // A worker creates it, so it has Kafka's defaults.
+	largeJobs    feature = "large-jobs"
+	offline      feature = "offline" // The topic has one replica, and lacks a partition for a while.
+	plainRecords feature = "plain-records"
+	pauses       feature = "pauses"
 )
 
 // chances gives the percentage of the seeds that have each feature.
@@ -73,7 +80,7 @@ var chances = []struct {
 	{history, 50},
 	{tiering, 30},
 	{moves, 25},
-	{replacement, 50},
+	{successors, 75},
 	{prefixes, 50},
 	{abandonment, 60},
 	{backlog, 30},
@@ -88,6 +95,13 @@ var chances = []struct {
 	{resets, 35},
 	{laterQueue, 35},
 	{cleanup, 50},
+	{httpWorkers, 75},
+	{firstQueue, 25},
+	{joinedGroup, 50},
+	{largeJobs, 35},
+	{offline, 25},
+	{plainRecords, 25},
+	{pauses, 25},
 }
 
 type features []feature
@@ -98,11 +112,20 @@ const seedBlock = 4
 
 // needs lists the features that another one brings with it.
 var needs = map[feature]features{
-	moves:    {replicated},
-	resets:   {twoGroups},
-	cleanup:  {deadLetters},
-	backlog:  {twoGroups},
-	overlaps: {recurrence},
+	moves:        {replicated},
+	resets:       {twoGroups},
+	cleanup:      {deadLetters},
+	backlog:      {twoGroups},
+	overlaps:     {recurrence},
+	largeJobs:    {deadLetters},
+	plainRecords: {ordering, transactions},
+	pauses:       {plainRecords, ordering},
+}
+
+// excludes lists the features that cannot take place beside another one.
+var excludes = map[feature]features{
+	firstQueue: {joinedGroup},
+	offline:    {moves},
 }
 
 func featuresOf(seed uint64) (all features) {
@@ -112,6 +135,11 @@ func featuresOf(seed uint64) (all features) {
 		roll := rng.Perm(seedBlock)[seed%seedBlock]*part + rng.IntN(part)
 		if roll < c.percent && !isOmitted(c.feature) {
 			all = append(append(all, c.feature), needs[c.feature]...)
+		}
+	}
+	for f, others := range excludes {
+		if all.has(f) {
+			all = all.except(others...)
 		}
 	}
 	if !all.has(recurrence) {

@@ -22,7 +22,7 @@ type object map[string]any
 // errNotSent means that the server cannot have received a request.
 var errNotSent = errors.New("no connection")
 
-// call sends a request to any broker. Without a body, it is a GET.
+// call sends a request to any broker. With a nil body, it is a GET.
 func (r *run) call(rng *rand.Rand, path string, body object, into any) error {
 	return r.callBroker(rng.IntN(len(r.httpAddrs)), requestMax, path, body, into)
 }
@@ -37,6 +37,8 @@ func (r *run) callBroker(broker int, timeout time.Duration, path string, body ob
 	method, text := http.MethodGet, []byte(nil)
 	if body != nil {
 		method = http.MethodPost
+	}
+	if len(body) > 0 || strings.HasSuffix(path, "/redrive") { // Other routes without fields refuse a body.
 		text, _ = json.Marshal(body) // It has only plain values.
 	}
 	request, err := http.NewRequest(method, "http://"+r.httpAddrs[broker]+path, bytes.NewReader(text))
@@ -108,7 +110,10 @@ func (r *run) postRecord(rng *rand.Rand, s step, partition int32) {
 	for name, value := range s.schedule {
 		schedule[cmp.Or(scheduleFields[name], name)] = value
 	}
-	record := object{"value": s.payload, "schedule": schedule}
+	record := object{"value": s.payload}
+	if !s.IsPlain {
+		record["schedule"] = schedule
+	}
 	if partition != anyPartition {
 		record["partition"], record["key"] = partition, s.key
 	}

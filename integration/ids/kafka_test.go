@@ -28,6 +28,7 @@ const (
 var versions = map[kmsg.Key]int16{
 	kmsg.Produce: 9, kmsg.Fetch: 12, kmsg.Metadata: 12, kmsg.FindCoordinator: 3, kmsg.InitProducerID: 4,
 	kmsg.AddPartitionsToTxn: 3, kmsg.EndTxn: 3, kmsg.ShareFetch: 1, kmsg.ShareAcknowledge: 1,
+	kmsg.CreateTopics: 7, kmsg.DeleteRecords: 2, kmsg.ShareGroupHeartbeat: 1,
 }
 
 func write(conn net.Conn, request kmsg.Request) error {
@@ -69,9 +70,9 @@ func (r *run) ask(node int32, timeout time.Duration, request kmsg.Request, respo
 
 func (r *run) anyNode(rng *rand.Rand) int32 { return 1 + rng.Int32N(int32(len(r.kafkaAddrs))) }
 
-func (r *run) describeTopic(node int32) (*kmsg.MetadataResponseTopic, error) {
+func (r *run) describeTopic(node int32, name string) (*kmsg.MetadataResponseTopic, error) {
 	var m kmsg.MetadataResponse
-	request := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(topic)}}}
+	request := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
 	if err := r.ask(node, requestMax, request, &m); err != nil {
 		return nil, err
 	}
@@ -80,7 +81,11 @@ func (r *run) describeTopic(node int32) (*kmsg.MetadataResponseTopic, error) {
 
 // leader returns the leader in the opinion of any broker.
 func (r *run) leader(rng *rand.Rand, partition int32) (int32, error) {
-	t, err := r.describeTopic(r.anyNode(rng))
+	return r.leaderIn(rng, topic, partition)
+}
+
+func (r *run) leaderIn(rng *rand.Rand, name string, partition int32) (int32, error) {
+	t, err := r.describeTopic(r.anyNode(rng), name)
 	if err != nil {
 		return 0, err
 	}

@@ -56,7 +56,8 @@ func TestLibraries(t *testing.T) {
 				}
 				r.faultsMin, r.startClients = len(faults), library{r, client.Name, command}.start
 				r.perform()
-				if count(r.history.Attempts, func(a idoracle.Attempt) bool { return a.Confirmed != 0 }) == 0 {
+				isCompleted := func(a idoracle.Attempt) bool { return a.Verdict == idoracle.Succeeds && a.Confirmed != 0 }
+				if count(r.history.Attempts, isCompleted) == 0 {
 					t.Error("the witnesses have seen no confirmed completion")
 				}
 			})
@@ -67,7 +68,7 @@ func TestLibraries(t *testing.T) {
 func libraryFeatures(seed uint64) features {
 	all := features{reuse, faults, replicated, recurrence, overlaps, deadlines, retries, deadLetters, redrives, history}
 	if seed%2 == 0 {
-		return append(all, replacement)
+		return all
 	}
 	return append(all, uniqueness, ordering)
 }
@@ -242,7 +243,7 @@ func (w *libraryWorker) handle(rng *rand.Rand, via *witness, conn net.Conn) {
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(work)) // Read reports a closed connection.
 	if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
-		a.Verdict, a.Reported = w.verdict(rng), w.now()
+		a.Verdict, a.Reported = w.verdict(rng, a.Value), w.now()
 		defer fmt.Fprint(conn, a.Verdict) // The confirmation must find the attempt in the history.
 	}
 	via.add(receipt, a)

@@ -31,6 +31,8 @@ type plan struct {
 	names    int
 	values   int
 	declared int // the IDs of deployments
+	// successors counts the records that jobs have sent, by ID.
+	successors map[string]int
 }
 
 type name struct {
@@ -49,9 +51,9 @@ type step struct {
 	schedule map[string]string
 	// pendingFor is the least time for which a single record is pending.
 	pendingFor time.Duration
-	// first is the time that a recurring record names for its first run, or 0.
-	first idoracle.Time
-	// isTraced puts the value into traceHeader, because the payload is the same for several operations.
+	// notBefore bounds the runs of a recurring record that names its first time, or is 0.
+	notBefore idoracle.Time
+	// isTraced puts the value into traceHeader, because the payload is binary, or the same for several operations.
 	isTraced bool
 }
 
@@ -79,9 +81,12 @@ func (p *plan) pick(rng *rand.Rand, isReused bool) (n *name, isOld bool) {
 
 // next plans an operation. For some cancellations, it waits until the record is about to be due.
 func (r *run) next(rng *rand.Rand, door string, partition int32, onlyCancels bool) step {
+	if r.has(plainRecords) && !onlyCancels && chance(rng, 25) && r.allowsPlain(door) {
+		return r.plainStep(rng, door, partition)
+	}
 	r.plan.mu.Lock()
 	n, isOld := r.plan.pick(rng, r.has(reuse))
-	s := step{Op: &idoracle.Op{ID: n.id, Door: door}, key: fmt.Sprint("key", partition, rng.IntN(4))}
+	s := step{Op: &idoracle.Op{ID: n.id, Door: door}, key: keyIn(rng, partition)}
 	if !onlyCancels {
 		s.Door += fmt.Sprint(", partition ", partition)
 	}
@@ -107,6 +112,24 @@ func (r *run) next(rng *rand.Rand, door string, partition int32, onlyCancels boo
 		time.Sleep(wait)
 	}
 	return s
+}
+
+func keyIn(rng *rand.Rand, partition int32) string { return fmt.Sprint("key", partition, rng.IntN(4)) }
+
+// newPut returns a single record that is due at once. Without an ID, it gets one that no other operation has.
+func (r *run) newPut(id, door string) step {
+	r.plan.mu.Lock()
+	defer r.plan.mu.Unlock()
+	value := r.plan.newValue()
+	id = cmp.Or(id, value)
+	return step{
+		Op:      &idoracle.Op{Kind: idoracle.Put, ID: id, Value: value, Door: door, IsImmediate: true},
+		payload: r.padded(value), schedule: map[string]string{"id": id},
+	}
+}
+
+func (s *step) delay(d time.Duration) {
+	s.IsImmediate, s.pendingFor, s.schedule["delay"] = false, d, fmt.Sprint(d.Milliseconds(), "ms")
 }
 
 func (p *plan) newValue() string {
@@ -183,7 +206,9 @@ func (r *run) invoke(stream string, steps ...step) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, s := range steps {
-		s.Invoked, s.Stream, s.PendingUntil = now, stream, cmp.Or(s.first, now+s.pendingFor)-r.skewMax-rounding
+		s.Sent, s.Invoked, s.Stream = now, now, stream
+		s.Key, s.Digest = s.key, digestOf([]byte(s.key), []byte(s.payload))
+		s.PendingUntil = cmp.Or(s.notBefore, now+s.pendingFor) - r.skewMax - rounding
 		r.ops = append(r.ops, s.Op)
 	}
 }
@@ -259,6 +284,12 @@ func (r *run) startProducers(c *crew, transactor *producer) {
 	}
 	for i := 0; i < 2 && r.has(deployments); i++ {
 		c.add(r.newRand(), startPauseMax, (&application{run: r}).start)
+	}
+	if r.has(largeJobs) {
+		c.add(r.newRand(), loadTime/2, (&largeProducer{producer: producer{run: r}}).produce)
+	}
+	if r.has(pauses) {
+		c.add(r.newRand(), loadTime/4, r.pause)
 	}
 	for _, client := range r.clients {
 		c.add(r.newRand(), 2*pause, client)

@@ -5,8 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/idoracle"
 )
@@ -15,19 +20,29 @@ import (
 type queue struct {
 	name     string
 	isUnique bool
+	isJoined bool        // A worker has created it, so it is no queue in the manual's sense.
 	isHeld   atomic.Bool // Its workers do not fetch.
 
 	mu   sync.RWMutex    // A worker holds it from a fetch to its last report.
 	pass *idoracle.Group // nil until the queue exists
 }
 
+// backoff is the least wait for a retry in a queue.
+const backoff = 300 * time.Millisecond
+
+// createQueues sets up the topic, and the groups that exist before the load.
 func (r *run) createQueues(rng *rand.Rand) {
+	r.must("create the topic", func() error { return r.createTopic(rng) })
 	r.queues = []*queue{{name: "first", isUnique: r.has(uniqueness)}}
 	if r.has(twoGroups) {
 		r.queues = append(r.queues, &queue{name: "second"})
 	}
-	for _, q := range r.queues {
-		r.must("create a queue", func() error { return r.create(rng, q) })
+	if r.has(joinedGroup) {
+		r.queues = append(r.queues, &queue{name: "joined", isJoined: true})
+	}
+	for i := 0; i < len(r.queues) && !r.has(firstQueue); i++ {
+		q := r.queues[i]
+		r.must("create a group", func() error { return r.create(rng, q) })
 		r.beginPass(q, idoracle.Group{Name: q.name})
 	}
 	configs := object{"chronos.share.retention.wait": "true"}
@@ -36,10 +51,6 @@ func (r *run) createQueues(rng *rand.Rand) {
 	}
 	if r.has(tiering) {
 		configs["remote.storage.enable"], configs["local.retention.bytes"] = "true", "0"
-	}
-	r.history.ReplacesJobs = r.has(replacement)
-	if r.history.ReplacesJobs {
-		configs["chronos.schedule.replace.jobs"] = "true"
 	}
 	r.configure(rng, configs)
 	// A broker shows a change just before its partitions have it, but shows no later one until they do.
@@ -70,9 +81,58 @@ func (r *run) configure(rng *rand.Rand, configs object) {
 	}
 }
 
+func (r *run) createTopic(rng *rand.Rand) error {
+	t := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: partitions, ReplicationFactor: -1}
+	if r.has(offline) { // Another replica would stand in for a missing one.
+		t.ReplicationFactor = 1
+	}
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Topics = []kmsg.CreateTopicsRequestTopic{t}
+	var response kmsg.CreateTopicsResponse
+	if err := r.ask(r.anyNode(rng), requestMax, request, &response); err != nil {
+		return err
+	}
+	if code := response.Topics[0].ErrorCode; code != kerr.TopicAlreadyExists.Code {
+		return kerr.ErrorForCode(code)
+	}
+	return nil
+}
+
+// join creates a group as a Kafka client does. The member leaves again, because the workers need no membership.
+func (r *run) join(rng *rand.Rand, q *queue) error {
+	var found kmsg.FindCoordinatorResponse
+	err := r.ask(r.anyNode(rng), requestMax, &kmsg.FindCoordinatorRequest{CoordinatorKey: q.name}, &found)
+	if err = errors.Join(err, kerr.ErrorForCode(found.ErrorCode)); err != nil {
+		return err
+	}
+	beat := func(epoch int32, topics ...string) error {
+		var response kmsg.ShareGroupHeartbeatResponse
+		return errors.Join(r.ask(found.NodeID, requestMax, &kmsg.ShareGroupHeartbeatRequest{
+			GroupID: q.name, MemberID: strings.Repeat("0", 22), MemberEpoch: epoch, SubscribedTopicNames: topics,
+		}, &response), kerr.ErrorForCode(response.ErrorCode))
+	}
+	if err := beat(0, topic); err != nil {
+		return err
+	}
+	for node := range int32(len(r.kafkaAddrs)) { // The first fetch stores where the group starts.
+		r.workAt(rng, &queue{name: q.name, pass: &idoracle.Group{Queue: q.name}}, node+1)
+	}
+	if err := beat(-1); err != nil {
+		return err
+	}
+	var share struct{ Partitions []struct{ Start int64 } }
+	if err := r.call(rng, "/v1/shares/"+q.name, nil, &share); err != nil || len(share.Partitions) == partitions {
+		return err
+	}
+	return fmt.Errorf("the group %s has %+v", q.name, share)
+}
+
 func (r *run) create(rng *rand.Rand, q *queue) error {
+	if q.isJoined {
+		return r.join(rng, q)
+	}
 	return r.call(rng, "/v1/queues", object{
-		"name": topic, "group": q.name, "partitions": partitions, "attempts": 3, "backoff": "300ms",
+		"name": topic, "group": q.name, "partitions": partitions, "attempts": 3, "backoff": backoff.String(),
 		"lock": lockTime.String(), "unique": q.isUnique, "ordered": r.has(ordering),
 		"fair": r.has(fairness) || r.has(ordering),
 	}, nil)
@@ -80,7 +140,9 @@ func (r *run) create(rng *rand.Rand, q *queue) error {
 
 // beginPass gives the queue's further attempts to a new group of the history. None of its workers may be running.
 func (r *run) beginPass(q *queue, g idoracle.Group) {
-	g.Queue, g.IsUnique, g.IsOrdered = q.name, q.isUnique, r.has(ordering)
+	if g.Queue = q.name; !q.isJoined {
+		g.IsUnique, g.IsOrdered, g.Backoff = q.isUnique, r.has(ordering), backoff
+	}
 	q.pass = &g
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -91,7 +153,11 @@ func (r *run) beginPass(q *queue, g idoracle.Group) {
 func (r *run) checkDrained(rng *rand.Rand) error {
 	errs := []error{r.checkFinished(rng)}
 	for _, q := range r.queues {
-		errs = append(errs, r.redrive(rng, q.name))
+		// A joined group gets its dead-letter topic with its first dead job.
+		err := r.redrive(rng, q.name)
+		if err != nil && (!q.isJoined || !strings.Contains(err.Error(), "no dead-letter topic")) {
+			errs = append(errs, err)
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -126,6 +192,18 @@ func (r *run) checkFinished(rng *rand.Rand) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// describeQueues returns what the server says of the groups and their first jobs.
+func (r *run) describeQueues(rng *rand.Rand) (text string) {
+	for _, q := range r.queues {
+		for _, path := range []string{"/v1/shares/" + q.name, "/v1/shares/" + q.name + "/jobs?limit=10"} {
+			var response object
+			err := r.call(rng, path, nil, &response)
+			text += fmt.Sprintln(path, response, err)
+		}
+	}
+	return text
 }
 
 // redrive fails unless the group had no dead job.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 func TestRealBrokers(t *testing.T) {
@@ -42,6 +43,14 @@ func startBrokers(r *run) *harness.Cluster {
 	}
 	for _, s := range c.Brokers {
 		r.httpAddrs = append(r.httpAddrs, s.HTTPAddr())
+	}
+	r.restart = func(_ *rand.Rand, node int32, change func(vfs.FS, string) error) {
+		s := c.Broker(node)
+		s.Stop()
+		if err := change(vfs.OS(), s.DataDir()); err != nil {
+			r.t.Fatal(err)
+		}
+		s.Up()
 	}
 	r.disturb = func(rng *rand.Rand) string {
 		if r.brokers() > 1 && chance(rng, 30) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -35,7 +36,7 @@ const (
 // serverFlags make cleaning, tiering and the expiry of locks happen within a run.
 var serverFlags = []string{
 	"--retention-check-interval", "1s", "--compaction-check-interval", "1s",
-	"--group-share-min-record-lock-duration", lockTime.String(),
+	"--group-share-min-record-lock-duration", lockTime.String(), "--group-share-record-lock-duration", lockTime.String(),
 }
 
 // site is a cluster or a single node, as its clients see it.
@@ -44,6 +45,8 @@ type site struct {
 	dial                  func(ctx context.Context, network, addr string) (net.Conn, error)
 	// disturb causes one fault, repairs it, and returns its description.
 	disturb func(rng *rand.Rand) string
+	// restart stops a broker in good order, lets change alter its data directory, and starts it again.
+	restart func(rng *rand.Rand, node int32, change func(fs vfs.FS, dataDir string) error)
 	// clients are further producers, each of which is called repeatedly.
 	clients []func(rng *rand.Rand)
 	// startClients, if it is set, replaces all of the test's own producers and workers.
@@ -70,18 +73,25 @@ type run struct {
 	faults    []string
 	loadEnded idoracle.Time
 	queues    []*queue
+	logStarts [partitions]int64
 	isFinal   atomic.Bool // The recovery is over, and every attempt succeeds.
+	// Workers hold loading for reading while they send an operation. The end of the load takes it for good.
+	loading sync.RWMutex
 
-	mu      sync.Mutex
-	last    idoracle.Time
-	ops     []*idoracle.Op
-	passes  []*idoracle.Group
-	acked   map[idoracle.Kind]int
-	history idoracle.History
+	mu          sync.Mutex
+	last        idoracle.Time
+	ops         []*idoracle.Op
+	passes      []*idoracle.Group
+	acked       map[idoracle.Kind]int
+	successions []succession
+	history     idoracle.History
 }
 
 func newRun(t *testing.T, seed uint64, f features) *run {
-	return &run{t: t, seed: seed, features: f, began: time.Now(), acked: map[idoracle.Kind]int{}}
+	return &run{
+		t: t, seed: seed, features: f, began: time.Now(), acked: map[idoracle.Kind]int{},
+		plan: plan{successors: map[string]int{}},
+	}
 }
 
 // now returns a time that is greater than all earlier results.
@@ -152,20 +162,9 @@ func (r *run) perform() {
 		r.startReplays(&producers)
 		r.startWorkers(&workers, &producers)
 	}
-	for began, acksBefore := time.Now(), 0; r.needsLoad(time.Since(began)); {
-		time.Sleep(between(rng, time.Second, 3*time.Second))
-		if time.Since(began) > loadTime && r.acks(idoracle.Put) < acksBefore+acksBetweenFaults {
-			continue
-		}
-		if from := r.now(); r.has(moves) && chance(rng, 40) {
-			r.faults = append(r.faults, fmt.Sprintf("%.3f: %s", from.Seconds(), r.move(rng)))
-		} else if r.has(faults) {
-			what := r.disturb(rng)
-			r.faults = append(r.faults, fmt.Sprintf("%.3f to %.3f: %s", from.Seconds(), r.now().Seconds(), what))
-		}
-		acksBefore = r.acks(idoracle.Put)
-	}
+	r.disturbLoad(rng)
 	producers.stop()
+	r.loading.Lock()
 	r.loadEnded = r.now()
 	for _, q := range r.queues {
 		q.isHeld.Store(true) // The last operations must still have their jobs after the recovery.
@@ -173,15 +172,49 @@ func (r *run) perform() {
 	r.must("end the last transaction", func() error { return transactor.initialize(rng) })
 	r.must("reach all partitions", func() error { return r.readJobs(rng) })
 	time.Sleep(quietTime)
+	if r.has(pauses) { // An unanswered pause may have come after the last resumption.
+		r.must("resume the topic", func() error { return r.resume(rng) })
+	}
 	r.history.Recovered = r.now()
 	r.isFinal.Store(true)
 	if r.has(cleanup) {
 		r.cancelAfterCleanup(rng)
 	}
-	r.must("drain the queues", func() error { return r.checkDrained(rng) })
+	if err := persist(func() error { return r.checkDrained(rng) }); err != nil { // The oracle names the jobs.
+		r.t.Errorf("seed %d %v: drain the queues: %v\n%s", r.seed, r.features, err, r.describeQueues(rng))
+	}
 	workers.stop()
 	r.must("read the topic", func() error { return r.readJobs(rng) })
+	r.must("read the dead letters", func() error { return r.readDeadLetters(rng) })
 	r.judge()
+}
+
+// disturbLoad causes one fault after another, until the load has done enough.
+func (r *run) disturbLoad(rng *rand.Rand) {
+	needsOutage := r.has(offline)
+	for began, acksBefore := time.Now(), 0; needsOutage || r.needsLoad(time.Since(began)); {
+		time.Sleep(between(rng, time.Second, 3*time.Second))
+		switch {
+		case needsOutage && time.Since(began) > loadTime/4:
+			needsOutage = false
+			r.cause(rng, r.takeOffline)
+		case time.Since(began) > loadTime && r.acks(idoracle.Put) < acksBefore+acksBetweenFaults:
+			continue
+		case r.has(moves) && chance(rng, 40):
+			r.cause(rng, r.move)
+		case r.has(faults):
+			r.cause(rng, r.disturb)
+		}
+		acksBefore = r.acks(idoracle.Put)
+	}
+}
+
+func (r *run) cause(rng *rand.Rand, fault func(*rand.Rand) string) {
+	from := r.now()
+	what := fault(rng)
+	to := r.now()
+	r.faults = append(r.faults, fmt.Sprintf("%.3f to %.3f: %s", from.Seconds(), to.Seconds(), what))
+	r.history.Faults = append(r.history.Faults, idoracle.Span{From: from, To: to})
 }
 
 func (r *run) needsLoad(after time.Duration) bool {

@@ -86,6 +86,7 @@ type process struct {
 	machine   *machine
 	life      context.Context
 	die       context.CancelFunc
+	ended     chan struct{} // closed when it has shut down
 	broker    atomic.Pointer[cluster.Broker]
 	isServing atomic.Bool
 	onSync    atomic.Pointer[func()]
@@ -95,7 +96,7 @@ func simulate(r *run) *simulation {
 	rng := r.newRand()
 	s := &simulation{run: r, latencyMax: []time.Duration{1, 3, 10}[rng.IntN(3)] * time.Millisecond}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	r.site = site{dial: s.dial, disturb: s.causeFault, paddingBytes: 900, paths: &s.paths}
+	r.site = site{dial: s.dial, disturb: s.causeFault, restart: s.stopAndStart, paddingBytes: 900, paths: &s.paths}
 	if r.has(skew) {
 		r.skewMax = 2 * offsetMax
 	}
@@ -125,7 +126,7 @@ func (s *simulation) stop() {
 // start returns when the machines serve clients.
 func (s *simulation) start(rng *rand.Rand, machines []*machine) {
 	for _, m := range machines {
-		p := &process{machine: m}
+		p := &process{machine: m, ended: make(chan struct{})}
 		p.life, p.die = context.WithCancel(s.ctx)
 		m.disk.OnSync = func(string, int) {
 			if f := p.onSync.Load(); f != nil {
@@ -135,6 +136,7 @@ func (s *simulation) start(rng *rand.Rand, machines []*machine) {
 		o := s.options(rng, p)
 		m.process.Store(p)
 		s.running.Go(func() {
+			defer close(p.ended)
 			one, err := server.Start(p.life, o)
 			if err != nil {
 				o.OnFailure(err)
@@ -271,6 +273,17 @@ func (s *simulation) causeFault(rng *rand.Rand) string {
 	}
 	during(&m.isDeposed)
 	return fmt.Sprintf("broker %d is deposed", m.id)
+}
+
+// stopAndStart keeps the disk on which the process shuts down.
+func (s *simulation) stopAndStart(rng *rand.Rand, node int32, change func(vfs.FS, string) error) {
+	m := s.machines[node-1]
+	m.process.Load().die()
+	<-m.process.Load().ended
+	if err := change(m.disk, dataDir); err != nil {
+		s.t.Fatal(err)
+	}
+	s.start(rng, []*machine{m})
 }
 
 // crash ends the processes and starts them again. They are mostly idle, so it waits for a sync, which is in the

@@ -13,7 +13,8 @@ const violationsShown = 3
 // judge completes the history, and fails the test if the oracle rejects it or if it says too little.
 func (r *run) judge() {
 	h, acked := &r.history, r.acked
-	h.Lock, h.Skew, h.Drained = lockTime, r.skewMax, r.now()
+	h.Lock, h.Skew, h.HasPauses, h.Drained = lockTime, r.skewMax, r.has(pauses), r.now()
+	extendFetches(h)
 	for _, o := range r.ops {
 		h.Ops = append(h.Ops, *o)
 	}
@@ -45,5 +46,18 @@ func (r *run) judge() {
 		r.t.Errorf("the run was too idle to mean anything: %s\n%s", summary, strings.Join(r.faults, "\n"))
 	default:
 		r.t.Log(summary)
+	}
+}
+
+// extendFetches allows for a fault that has held up a broker's request for jobs beyond the end of its poll.
+func extendFetches(h *idoracle.History) {
+	for i := range h.Fetches {
+		f := &h.Fetches[i]
+		for _, fault := range h.Faults {
+			if !f.IsExact && fault.From < f.To && f.From < fault.To {
+				f.To = max(f.To, fault.To+takeTimeMax)
+				break
+			}
+		}
 	}
 }

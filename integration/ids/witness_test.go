@@ -18,7 +18,7 @@ import (
 const lostResponseInterval = 12
 
 // witness stands between one process and the brokers. It notes what a library hides from its application, but the
-// oracle needs: when a job was fetched, and when its completion was confirmed.
+// oracle needs: when a job was fetched, and when its verdict was confirmed.
 type witness struct {
 	*run
 	proxies   []*httptest.Server
@@ -28,8 +28,8 @@ type witness struct {
 	posts     atomic.Int64
 
 	// run.mu guards these. They have at most an entry for each job that the process has received.
-	handouts  map[jobStart][]handout
-	successes map[string]int // the index in the history's attempts, by receipt
+	handouts    map[jobStart][]handout
+	unconfirmed map[string]int // the index in the history's attempts, by receipt
 }
 
 // jobStart is what a handler can tell of its job.
@@ -45,7 +45,7 @@ type handout struct {
 
 func newWitness(r *run) *witness {
 	w := &witness{
-		run: r, isUsed: make(chan struct{}), handouts: map[jobStart][]handout{}, successes: map[string]int{},
+		run: r, isUsed: make(chan struct{}), handouts: map[jobStart][]handout{}, unconfirmed: map[string]int{},
 	}
 	for _, addr := range r.httpAddrs {
 		w.proxies = append(w.proxies, httptest.NewServer(http.HandlerFunc(
@@ -83,13 +83,16 @@ func (w *witness) forward(addr string, to http.ResponseWriter, from *http.Reques
 	request, route, began := from.Clone(from.Context()), path.Base(from.URL.Path), w.now()
 	request.URL.Scheme, request.URL.Host, request.Body = "http", addr, io.NopCloser(bytes.NewReader(asked))
 	request.Header.Del("Accept-Encoding")
+	if route == "receive" { // The process may end before it starts the jobs, so no poll is exact.
+		defer func() { w.noteFetch(w.queues[0].name, began, false, err) }()
+	}
 	response, err := w.transport.RoundTrip(request)
 	breakIf(err != nil)
 	defer response.Body.Close()
 	answer, err := io.ReadAll(response.Body)
 	breakIf(err != nil || route == "records" && w.posts.Add(1)%lostResponseInterval == 0)
-	if response.StatusCode == http.StatusOK && (route == "receive" || route == "complete") {
-		w.note(began, asked, answer)
+	if response.StatusCode == http.StatusOK && (route == "receive" || route == "complete" || route == "fail") {
+		w.note(route == "fail", began, asked, answer)
 	}
 	for name, values := range response.Header {
 		to.Header()[name] = values
@@ -98,9 +101,12 @@ func (w *witness) forward(addr string, to http.ResponseWriter, from *http.Reques
 	_, _ = to.Write(answer) // The process may have been killed.
 }
 
-// note reads a poll or a completion.
-func (w *witness) note(began idoracle.Time, asked, answer []byte) {
-	var request struct{ Complete, Receipts []string }
+// note reads a poll, a completion or a failure.
+func (w *witness) note(isFailure bool, began idoracle.Time, asked, answer []byte) {
+	var request struct {
+		Complete, Receipts []string
+		Final              bool
+	}
 	var response struct {
 		Jobs    []polledJob
 		Results []struct{ Result string }
@@ -108,13 +114,19 @@ func (w *witness) note(began idoracle.Time, asked, answer []byte) {
 	if json.Unmarshal(asked, &request) != nil || json.Unmarshal(answer, &response) != nil {
 		w.t.Errorf("%s has got the response %s", asked, answer)
 	}
-	ended, completed := w.now(), append(request.Complete, request.Receipts...)
+	ended, settled, verdict := w.now(), append(request.Complete, request.Receipts...), idoracle.Succeeds
+	if request.Final {
+		verdict = idoracle.IsRejected
+	} else if isFailure {
+		verdict = idoracle.Fails
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i, r := range response.Results {
-		if at, ok := w.successes[completed[i]]; ok && (r.Result == "done" || r.Result == "repeated") {
+		at, ok := w.unconfirmed[settled[i]]
+		if ok && w.history.Attempts[at].Verdict == verdict && (r.Result == "done" || r.Result == "repeated") {
 			w.history.Attempts[at].Confirmed = ended
-			delete(w.successes, completed[i])
+			delete(w.unconfirmed, settled[i])
 		}
 	}
 	for _, j := range response.Jobs {
@@ -141,8 +153,6 @@ func (w *witness) take(start jobStart) (_ idoracle.Attempt, receipt string, ok b
 func (w *witness) add(receipt string, a idoracle.Attempt) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if a.Verdict == idoracle.Succeeds {
-		w.successes[receipt] = len(w.history.Attempts)
-	}
+	w.unconfirmed[receipt] = len(w.history.Attempts)
 	w.history.Attempts = append(w.history.Attempts, a)
 }

@@ -3,6 +3,7 @@ package ids
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/idoracle"
 )
 
@@ -18,20 +20,28 @@ const (
 	pollTime = 200 * time.Millisecond
 	// workTimeMax bounds the time that a slow job takes. Jobs that should take turns can overlap only meanwhile.
 	workTimeMax = 40 * time.Millisecond
+	// takeTimeMax bounds how long after the end of an HTTP poll a healthy leader locks jobs for it.
+	takeTimeMax = 500 * time.Millisecond
 )
 
 // acknowledgeTypes has Kafka's number for each verdict.
-var acknowledgeTypes = map[idoracle.Verdict]int8{idoracle.Succeeds: 1, idoracle.Fails: 2, idoracle.IsRejected: 3}
+var acknowledgeTypes = map[idoracle.Verdict]int8{
+	idoracle.Succeeds: 1, idoracle.Fails: 2, idoracle.IsRejected: 3, idoracle.IsDiscarded: 3,
+}
 
 // startWorkers adds the workers to one crew, and what holds them back and redrives their jobs to the other.
 func (r *run) startWorkers(workers, load *crew) {
+	doors := []func(*rand.Rand, *queue){r.workOverKafka, r.workOverKafka}
+	if r.has(httpWorkers) {
+		doors[0] = r.workOverHTTP
+	}
 	for i, q := range r.queues {
-		for _, work := range []func(*rand.Rand, *idoracle.Group){r.workOverHTTP, r.workOverKafka} {
+		for _, work := range doors {
 			workers.add(r.newRand(), pollTime/2, func(rng *rand.Rand) {
 				q.mu.RLock()
 				defer q.mu.RUnlock()
 				if q.pass != nil && (r.isFinal.Load() || !q.isHeld.Load()) {
-					work(rng, q.pass)
+					work(rng, q)
 				}
 			})
 		}
@@ -46,10 +56,17 @@ func (r *run) startWorkers(workers, load *crew) {
 	}
 }
 
+// isDoomed selects the records whose jobs use up their attempts, however many a group allows.
+func isDoomed(value string) bool { return crc32.ChecksumIEEE([]byte(value))%8 == 0 }
+
 // verdict decides on a job that a fetch has returned.
-func (r *run) verdict(rng *rand.Rand) idoracle.Verdict {
+func (r *run) verdict(rng *rand.Rand, value string) idoracle.Verdict {
 	switch {
 	case r.isFinal.Load():
+	case r.has(joinedGroup) && isDoomed(value):
+		return idoracle.Fails
+	case isLarge(value) && chance(rng, 75):
+		return idoracle.IsRejected
 	case r.has(retries) && chance(rng, 35):
 		return idoracle.Fails
 	case r.has(deadLetters) && chance(rng, 35):
@@ -63,6 +80,9 @@ func (r *run) report(rng *rand.Rand, send func() error, attempts ...idoracle.Att
 	if len(attempts) > 0 && chance(rng, 10) {
 		time.Sleep(between(rng, 0, workTimeMax))
 	}
+	if len(attempts) > 0 && r.has(successors) && chance(rng, 15) {
+		r.sendSuccessor(rng, attempts[rng.IntN(len(attempts))])
+	}
 	reported, confirmed := r.now(), idoracle.Time(0)
 	if send() == nil {
 		confirmed = r.now()
@@ -73,6 +93,22 @@ func (r *run) report(rng *rand.Rand, send func() error, attempts ...idoracle.Att
 		a.Reported, a.Confirmed = reported, confirmed
 		r.history.Attempts = append(r.history.Attempts, a)
 	}
+}
+
+// noteFetch adds a fetch that ends now. After an error, a broker may still be working on it.
+func (r *run) noteFetch(group string, began idoracle.Time, overKafka bool, err error) {
+	f := idoracle.Fetch{Span: idoracle.Span{From: began, To: r.now()}, Group: group, IsExact: overKafka && err == nil}
+	switch {
+	case errors.Is(err, errNotSent):
+		return
+	case err != nil:
+		f.To += requestMax
+	case !overKafka:
+		f.To += takeTimeMax
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.history.Fetches = append(r.history.Fetches, f)
 }
 
 // polledJob is a job in the response to an HTTP poll.
@@ -92,17 +128,20 @@ func (j *polledJob) run() idoracle.Run {
 	return runOf(j.Partition, j.Value, headers)
 }
 
-func (r *run) workOverHTTP(rng *rand.Rand, g *idoracle.Group) {
+func (r *run) workOverHTTP(rng *rand.Rand, q *queue) {
+	g := q.pass
 	var response struct{ Jobs []polledJob }
 	broker, path := rng.IntN(len(r.httpAddrs)), "/v1/shares/"+g.Queue
 	a := idoracle.Attempt{Group: g.Name, Began: r.now(), Door: fmt.Sprint("HTTP, broker ", broker+1)}
 	poll := object{"max": 1 + rng.IntN(12), "wait": pollTime.String()}
-	if r.callBroker(broker, requestMax, path+"/receive", poll, &response) != nil {
+	err := r.callBroker(broker, requestMax, path+"/receive", poll, &response)
+	if r.noteFetch(g.Name, a.Began, false, err); err != nil {
 		return
 	}
 	a.Ended = r.now()
 	for _, j := range response.Jobs {
-		a.Run, a.Offset, a.Verdict = j.run(), j.Offset, r.verdict(rng)
+		a.Run, a.Offset = j.run(), j.Offset
+		a.Verdict = r.verdict(rng, a.Value)
 		route, body := "/complete", object{"receipt": j.Receipt}
 		if a.Verdict != idoracle.Succeeds {
 			route, body["final"] = "/fail", a.Verdict == idoracle.IsRejected
@@ -111,11 +150,13 @@ func (r *run) workOverHTTP(rng *rand.Rand, g *idoracle.Group) {
 	}
 }
 
-// workOverKafka has a share session of one fetch. It asks any broker for all partitions, so that it also reaches
-// a leader that was deposed.
-func (r *run) workOverKafka(rng *rand.Rand, g *idoracle.Group) {
-	node := r.anyNode(rng)
-	t, err := r.describeTopic(node)
+// workOverKafka asks any broker, so that it also reaches a leader that was deposed.
+func (r *run) workOverKafka(rng *rand.Rand, q *queue) { r.workAt(rng, q, r.anyNode(rng)) }
+
+// workAt has a share session of one fetch for all partitions.
+func (r *run) workAt(rng *rand.Rand, q *queue, node int32) {
+	g := q.pass
+	t, err := r.describeTopic(node, topic)
 	if err != nil {
 		return
 	}
@@ -134,7 +175,9 @@ func (r *run) workOverKafka(rng *rand.Rand, g *idoracle.Group) {
 	}
 	var response kmsg.ShareFetchResponse
 	a := idoracle.Attempt{Group: g.Name, Began: r.now(), Door: fmt.Sprint("Kafka, broker ", node)}
-	if exchange(conn, fetch, &response) != nil || len(response.Topics) == 0 {
+	err = exchange(conn, fetch, &response)
+	r.noteFetch(g.Name, a.Began, true, errors.Join(err, failureIn(&response)))
+	if err != nil || len(response.Topics) == 0 {
 		return
 	}
 	a.Ended = r.now()
@@ -143,7 +186,10 @@ func (r *run) workOverKafka(rng *rand.Rand, g *idoracle.Group) {
 	for _, p := range response.Topics[0].Partitions {
 		own := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: p.Partition}
 		for _, j := range r.acquiredIn(&p) {
-			a.Run, a.Offset, a.Verdict = j.Run, j.Offset, r.verdict(rng)
+			a.Run, a.Offset, a.Verdict = j.Run, j.Offset, r.verdict(rng, j.Value)
+			if q.isJoined && a.Verdict == idoracle.IsRejected {
+				a.Verdict = idoracle.IsDiscarded
+			}
 			own.AcknowledgementBatches = append(own.AcknowledgementBatches,
 				kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
 					FirstOffset: j.Offset, LastOffset: j.Offset, AcknowledgeTypes: []int8{acknowledgeTypes[a.Verdict]},
@@ -161,6 +207,19 @@ func (r *run) workOverKafka(rng *rand.Rand, g *idoracle.Group) {
 	r.report(rng, func() error { return sendAcknowledgements(conn, request) }, attempts...)
 }
 
+// failureIn returns the errors after which a leader may have locked jobs. Most brokers are not the leader.
+func failureIn(response *kmsg.ShareFetchResponse) error {
+	err := kerr.ErrorForCode(response.ErrorCode)
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != kerr.NotLeaderForPartition.Code {
+				err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
+			}
+		}
+	}
+	return err
+}
+
 func sendAcknowledgements(conn net.Conn, request *kmsg.ShareAcknowledgeRequest) error {
 	var result kmsg.ShareAcknowledgeResponse
 	err := exchange(conn, request, &result)
@@ -176,8 +235,11 @@ func sendAcknowledgements(conn net.Conn, request *kmsg.ShareAcknowledgeRequest) 
 // acquiredIn omits the records that are in a response only because they share a batch with an acquired one.
 func (r *run) acquiredIn(p *kmsg.ShareFetchResponseTopicPartition) []idoracle.Job {
 	type acquired = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord
-	jobs, _, err := r.jobsIn(p.Partition, p.Records)
-	if err != nil {
+	var jobs []idoracle.Job
+	batches, err := harness.SplitBatches(p.Records)
+	if err = errors.Join(err, visitRecords(batches, func(b *kmsg.RecordBatch, record *kmsg.Record) {
+		jobs = append(jobs, r.jobOf(p.Partition, b, record))
+	})); err != nil {
 		r.t.Errorf("decode a share fetch of partition %d: %v", p.Partition, err)
 	}
 	return slices.DeleteFunc(jobs, func(j idoracle.Job) bool {
