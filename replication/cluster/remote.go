@@ -35,7 +35,7 @@ type (
 		Partition int32             `json:"Partition"`
 		Commands  []staging.Command `json:"Commands"`
 	}
-	// adoptRequest has edited recurring records, as they are staged, for the partition of their series.
+	// adoptRequest has edited recurring records, as staged, for the partition of their series.
 	adoptRequest struct {
 		Topic     metadata.TopicID `json:"topic"`
 		Partition int32            `json:"partition"`

@@ -10,7 +10,7 @@ import (
 )
 
 // This file has what an edit inherits beyond its next run and its count: the partition of its
-// series, and the time from which an operator has moved that run. Both need a decision of version 7.
+// series, and the time from which an operator has moved that run. Both need decision version 7.
 // See "The partition of a series" in ../DESIGN.md.
 
 func (opts *ScheduleOptions) hasInherited() bool { return opts.Home != nil || opts.Scheduled != 0 }
