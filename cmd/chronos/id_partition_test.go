@@ -134,7 +134,9 @@ func TestClientThatBreaksAControlIsReported(t *testing.T) {
 			s.enqueue("jobs", numbered(20), byCRC, kgo.ClientID("odd"))
 			s.enqueue("jobs", numbered(20))
 		}},
-		"unique": {"--unique --partitions 2", "one schedule ID", func(s queueSession) { scatter(s, "jobs", "", "id=a", "delay=0") }},
+		"unique": {"--unique --partitions 2", "one schedule ID", func(s queueSession) {
+			scatter(s, "jobs", "", "id=a", "delay=0")
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newQueueSession(t)

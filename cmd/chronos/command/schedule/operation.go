@@ -48,9 +48,9 @@ func (s *scheduleCommand) newNow() *cobra.Command {
 
 const moveHelp = `Change the due time of pending records.
 
-A record that would expire by then keeps its time, and the command exits with code 1. It also does if
-the record with an --id or a position is no longer pending. To postpone a job that is already in a
-queue, add it again with the same ID.`
+A record that would expire by then keeps its time, and the command exits with code 1. It also does
+if the record with an --id or a position is no longer pending. To postpone a job that is already in
+a queue, add it again with the same ID.`
 
 func (s *scheduleCommand) newMove() *cobra.Command {
 	var in, at string
