@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -30,14 +31,21 @@ func TestRetentionWaitsForDeadJobs(t *testing.T) {
 		q.configure("errors.deadletterqueue.topic.name=dlq.other")
 		q.produce(letters.record(1, "", "no dead letter"))
 		letters.awaitLogStarts(0, 2)
+		// A job of a missing group has ended, unless the group may return with the restore of its topic.
+		for _, topic := range []string{q.topic, "not-restored-yet"} {
+			r := q.deadLetter(0, "", "", deadletter.HeaderGroup+"=missing", deadletter.HeaderTopic+"="+topic)
+			r.Partition = 1
+			q.produce(r)
+			letters.awaitLogStarts(0, 3)
+		}
 		q.configure("errors.deadletterqueue.topic.name=" + letters.topic)
 		q.want("redriven: 2 records", q.redrive()...)
-		letters.awaitLogStarts(2, 2)
+		letters.awaitLogStarts(2, 3)
 
 		q.work(exitWithValue, "0065", "065")
 		q.awaitRow("0 2 2 0 0 0 0 0 0 0 2 0 0")
 		q.must("queue", "config", q.topic, "--group", q.group, "--dead-letter-retention", "1s")
-		letters.awaitLogStarts(4, 2)
+		letters.awaitLogStarts(4, 4)
 		q.awaitRow("0 2 2 0 0 0 0 0 0 0 1 1 0")
 		q.awaitRow("1 1 1 0 0 0 0 0 0 0 1 0 0")
 		q.awaitRow("2 2 2 0 0 0 0 0 0 0 1 1 0")

@@ -98,11 +98,9 @@ func (n *Service) guardLetters(ctx context.Context, e *queues.Expiring) error {
 	for isHeld := false; from < e.Limit && !isHeld && g.canScan(); {
 		var failed error
 		next, err := g.scan(&g.p, from, e.Limit, readBytesMax, func(l *letter) bool {
-			var owner *letterOwner
-			if owner, failed = g.ownerIfDead(l); owner != nil {
-				isHeld = e.Config.RetentionWaitsForShares
-				owner.noteExpiring(g.source(l), l)
-			}
+			var isDead bool
+			isDead, failed = g.judge(l)
+			isHeld = isDead && e.Config.RetentionWaitsForShares
 			return failed == nil && !isHeld
 		})
 		if err = errors.Join(err, failed); err == nil && !isHeld {
@@ -117,23 +115,32 @@ func (n *Service) guardLetters(ctx context.Context, e *queues.Expiring) error {
 	return nil
 }
 
-// ownerIfDead returns the group of a record that is the dead letter of a job that is still dead.
-func (g *letterGuard) ownerIfDead(l *letter) (owner *letterOwner, err error) {
+// judge reports whether a record is the dead letter of a job that is still dead, and notes it for
+// expire.
+func (g *letterGuard) judge(l *letter) (isDead bool, err error) {
 	if _, isLetter := deadletter.Read(l.record); !isLetter {
-		return nil, err
+		return false, nil
 	}
 	owner, isKnown := g.owners[l.Group]
 	if !isKnown {
-		owner, err = g.lookUp(l.Group)
+		if owner, err = g.lookUp(l.Group); err != nil {
+			return false, err
+		}
 		g.owners[l.Group] = owner
 	}
-	if owner != nil && owner.done.Has(l.at) {
-		owner = nil
+	if owner == nil {
+		// The deletion of a group has ended its jobs. But a restore begins with the dead-letter topic,
+		// and the group returns only with its own topic.
+		source := g.n.o.Replicas.Image().Topic(l.Topic)
+		return source == nil || source.Restore != nil, nil
 	}
-	return owner, err
+	if isDead = !owner.done.Has(l.at); isDead {
+		owner.noteExpiring(g.source(l), l)
+	}
+	return isDead, nil
 }
 
-// lookUp returns nil for a group that does not exist, because its deletion has ended its jobs.
+// lookUp returns nil for a group that does not exist.
 func (g *letterGuard) lookUp(group string) (*letterOwner, error) {
 	known, err := g.n.Starts(g.ctx, group)
 	if errors.Is(err, share.ErrNotShareGroup) || errors.Is(err, groups.ErrInvalidGroupID) {
