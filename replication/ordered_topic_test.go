@@ -121,3 +121,13 @@ func TestACancelledRecordHoldsNoPlainRecord(t *testing.T) {
 	n.appendAcked(n.lines(noProducer, "x schedule-cancel=a"))
 	n.wantAck(n.appendAcked(n.lines(noProducer, "2")), 0)
 }
+
+func TestARedrivenRecordKeepsItsFormInAPausedOrderedTopic(t *testing.T) {
+	n := startNode(t).orderTopics()
+	n.setPaused(true)
+	n.appendAcked(n.lines(noProducer, "held schedule-id=a"))
+	_, err := n.part().Append(t.Context(), n.lines(noProducer, "redriven"), partition.AppendOptions{IsCopy: true})
+	n.noError(err)
+	n.idle()
+	n.wantValues("redriven")
+}

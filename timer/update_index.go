@@ -32,7 +32,7 @@ func (s *Schedule) UpdateIndex(ctx context.Context, id string) error {
 	to := s.watermarks().staging
 	if id != "" {
 		fencedTo, _ := s.fence.blocked(staging.HashIDString(id))
-		to = min(to, fencedTo)
+		to = min(to, max(fencedTo, Offset(s.rows.unfencedEnd.Load())))
 	}
 	return s.updateTo(ctx, to)
 }

@@ -44,7 +44,8 @@ func (p *Partition) keepOrderLocked(b batch.Batch, st *appendState) (a attempt, 
 		o.dueEnd, o.hasBegun = p.mu.dueEnd, true
 	}
 	s := p.Schedule()
-	if s == nil || st.scheduled == b.Count() {
+	// A delivery would take the job headers from a redriven record, and give it to every group.
+	if s == nil || st.scheduled == b.Count() || st.options.IsCopy {
 		return attempt{}, true
 	}
 	isHeld := s.HoldsDueNow() || b.IsTransactional() && p.mu.producerState.TxnStaged.HasDue(b)

@@ -10,8 +10,9 @@ import (
 // were cancelled or replaced. See "Resets and later groups" in timer/DESIGN.md.
 
 // A topic's partitions together remember the IDs of its last recentJobs records, and each at least
-// those of recentJobsMin, although all readers have passed them. A new leader reads them again.
-const recentJobs, recentJobsMin = 1 << 16, 1 << 12
+// those of recentJobsMin, although all readers have passed them. A topic that nobody reads remembers
+// unreadFactor times as many. A new leader reads them again.
+const recentJobs, recentJobsMin, unreadFactor = 1 << 16, 1 << 12, 64
 
 // mayHaveQueues returns false if no share group can ever get a job that is delivered now.
 func (p *Partition) mayHaveQueues() bool {
@@ -25,9 +26,10 @@ func (p *Partition) Replays(partitions int) *timer.Replays {
 		return nil
 	}
 	start, recent := p.LogStart(), batch.Offset(max(recentJobs/partitions, recentJobsMin))
+	local, end := max(p.LocalStart(), start), p.HighWatermark()
 	return &timer.Replays{
-		LogStart: start, Unread: max(batch.Offset(p.consumedTo.Load()), start),
-		Recent: max(p.HighWatermark()-recent, p.LocalStart(), start),
+		LogStart: start, Recent: max(end-recent, local),
+		Unread: max(batch.Offset(p.consumedTo.Load()), end-unreadFactor*recent, local),
 	}
 }
 

@@ -7,6 +7,8 @@ const (
 	// unaskedMax is the number of offsets up to which a leader rebuilds its filters before anyone has
 	// asked for an ID, if a group needs them. A topic without IDs never does.
 	unaskedMax = 1 << 20
+	// A rebuild of more than restartMin offsets starts again when the floor has passed its middle.
+	restartMin = 1 << 16
 	// retryQueries is the number of queries that a failed rebuild waits for.
 	retryQueries = 15
 )
@@ -50,7 +52,12 @@ func (t *Tracker) BeginRebuild() (r Rebuild, ok bool) {
 	}
 	j.rebuilds++
 	j.rebuilding = j.rebuilds
-	return Rebuild{From: min(j.floor, j.coveredFrom), To: j.coveredFrom, number: j.rebuilds}, true
+	r = Rebuild{From: min(j.floor, j.coveredFrom), To: j.coveredFrom, number: j.rebuilds}
+	j.restartAt = None
+	if r.To-r.From > restartMin {
+		j.restartAt = r.From + (r.To-r.From)/2
+	}
+	return r, true
 }
 
 // AddRebuilt remembers hashed IDs that a rebuild has found. It returns false if the rest is not

@@ -36,11 +36,9 @@ type Floor struct {
 // Replays says which jobs a reset or a later group may run although no group needs them now.
 type Replays struct {
 	LogStart Offset
-	// Unread is the first offset that no plain consumer has passed. It is the floor of a partition
-	// without groups, whose records wait for their first queue.
-	Unread Offset
-	// Recent lowers the floor further, as long as the budget allows.
-	Recent Offset
+	// Recent lowers the floor, as long as the budget allows. So does Unread in a partition without
+	// groups, whose records wait for their first queue until a plain consumer has passed them.
+	Recent, Unread Offset
 }
 
 // Moment relates the two logs and the clock. A record that a batch below Staging has voided was
@@ -78,7 +76,7 @@ type Tracker struct {
 		// groupsFloor is the floor without the replays.
 		groupsFloor Offset
 		replays     *Replays
-		// shedTo is the offset below which Replays.Recent was given up for lack of memory.
+		// shedTo is the offset below which the replays were given up for lack of memory.
 		shedTo  Offset
 		isKnown bool // the coordinators have responded in this term
 		// claims has the lowest offset given to Claim since claimsAt, and in the period before.
@@ -97,9 +95,10 @@ type Tracker struct {
 		pinMs         int64 // see Floor.PinMs
 		hasUnpinned   bool  // see Floor.HasUnpinned
 
-		wasAsked             bool // MayHave was called in this term
-		rebuilds, rebuilding int  // the numbers of the last rebuild, and of the running one or 0
-		retryIn              int  // the queries that must precede the next rebuild
+		wasAsked             bool   // MayHave was called in this term
+		rebuilds, rebuilding int    // the numbers of the last rebuild, and of the running one or 0
+		restartAt            Offset // the middle of the running rebuild's range
+		retryIn              int    // the queries that must precede the next rebuild
 	}
 }
 
@@ -333,18 +332,22 @@ func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isId
 // growth is the factor by which a filter grows at once.
 const growth = 4
 
-// setFloorLocked lowers the groups' floor for the replays. The recent IDs go before the filters can
-// exceed the budget, because that would make the tracker blind.
+// setFloorLocked lowers the groups' floor for the replays. Their IDs go before the filters can
+// exceed the budget, because a blind tracker makes every record with an ID write to every partition.
 func (t *Tracker) setFloorLocked(f Floor) {
 	j := &t.mu
 	if j.floor = j.groupsFloor; f.Replays == nil {
 		return
 	}
+	wanted := f.Replays.Recent
 	if f.Offset == None {
-		j.floor = min(j.floor, f.Replays.Unread)
+		wanted = min(wanted, f.Replays.Unread)
 	}
 	if growth*t.bytesLocked() > t.budget.Limit() {
 		j.shedTo = max(j.shedTo, min(j.floor, j.coveredTo))
 	}
-	j.floor = min(j.floor, max(f.Replays.Recent, j.shedTo, j.overflowedAt))
+	j.floor = min(j.floor, max(wanted, j.shedTo, j.overflowedAt))
+	if j.rebuilding != 0 && j.floor > j.restartAt {
+		j.rebuilding = 0 // A new one has less than half as much to read.
+	}
 }
