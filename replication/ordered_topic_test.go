@@ -131,3 +131,22 @@ func TestARedrivenRecordKeepsItsFormInAPausedOrderedTopic(t *testing.T) {
 	n.idle()
 	n.wantValues("redriven")
 }
+
+func TestANewLeaderKeepsPlainRecordsBehindHeldOnes(t *testing.T) {
+	c := startTrio(t)
+	n, f := c.leader.orderTopics(), c.followers()[0].orderTopics()
+	n.put(rec{"far", at(60_000)})
+	n.sendLinesInTxn(0, "2 schedule-id=b")
+	n.setPaused(true)
+	n.appendAcked(n.lines(noProducer, "1 schedule-id=a"))
+	c.stepFollower(f)
+	c.transferTo(f)
+	f.wantAck(f.appendAcked(f.lines(noProducer, "plain")), -1)
+	f.setPaused(false)
+	f.idle()
+	f.wantCommitted("1", "plain")
+	f.sendLinesInTxn(1, "3")
+	f.commitIn(0)
+	f.idle()
+	f.wantCommitted("1", "plain", "2", "3")
+}
