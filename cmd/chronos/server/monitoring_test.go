@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 
 func configWithFlags(t *testing.T, line string) config.Config {
@@ -131,6 +132,18 @@ func TestHTTPNeedsALoginIfKafkaDoes(t *testing.T) {
 			if _ = response.Body.Close(); response.StatusCode != want {
 				t.Errorf("%s, %s: got %s, want %d", mode, request, response.Status, want)
 			}
+		}
+		// Only ACLs can give a remote user the password hashes in a backup.
+		r, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete,
+			"http://"+s.web.Addr().String()+httpapi.CutsPath+"/unknown", http.NoBody)
+		r.Close, r.Header["X-Forwarded-For"] = true, []string{"192.0.2.1"}
+		r.SetBasicAuth("admin", "secret")
+		response, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _ = response.Body.Close(); mode == "off" && response.StatusCode != http.StatusForbidden {
+			t.Errorf("a remote backup without authorization gets %s", response.Status)
 		}
 	}
 }

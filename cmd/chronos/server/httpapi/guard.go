@@ -47,6 +47,12 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 				"browser use the server's IP address", r.Host)
 		}
 	}
+	// A backup has the password hashes, which no Kafka port shows, and no ACL would guard it.
+	isOpenToAll := a.o.Gate.Authorizer().Mode() == authz.Off && rt.commandKind() == "backup"
+	if isOpenToAll && !c.IsAnonymous() && !isLocal(r) && !a.o.AllowRemoteWrites {
+		return problemf(kindForbidden, "with --authorization off, backup requests are accepted from "+
+			"this machine only; take the backup there, or turn authorization on")
+	}
 	if !c.IsAnonymous() || rt.isPublic() || a.o.Gate.Authorizer().Mode() == authz.Enforce {
 		return nil
 	}
