@@ -92,7 +92,7 @@ func (r *run) deadIDs() (ids []string) {
 		isLast := a.Verdict == idoracle.IsRejected && !slices.ContainsFunc(r.history.Attempts[i+1:],
 			func(later idoracle.Attempt) bool { return later.Run == a.Run && later.Group == a.Group })
 		put := slices.IndexFunc(r.ops, func(o *idoracle.Op) bool { return o.Value == a.Value })
-		if isLast && put >= 0 && !slices.Contains(ids, r.ops[put].ID) {
+		if isLast && put >= 0 && !r.ops[put].IsPlain && !slices.Contains(ids, r.ops[put].ID) {
 			ids = append(ids, r.ops[put].ID)
 		}
 	}

@@ -88,7 +88,7 @@ func (a *application) edit(rng *rand.Rand, d *declaration) {
 	if roll >= 20 && roll < 45 {
 		d.retime(rng)
 	}
-	if roll >= 33 && roll < 58 && d.count > 0 {
+	if roll >= 30 && roll < 70 && d.count > 0 {
 		d.count = []int{newCount(rng), max(d.count-1-rng.IntN(3), 1)}[rng.IntN(2)]
 	}
 	if roll >= 93 {

@@ -168,6 +168,9 @@ func (p *producer) newBatch(rng *rand.Rand, door string, partition int32) batch 
 	for range 1 + rng.IntN(2) {
 		steps = append(steps, p.next(rng, door, partition, false))
 	}
+	if p.has(plainRecords) && p.allowsPlain(door) && chance(rng, 40) {
+		steps = append(steps, p.heldAndPlain(rng, door, partition)...)
+	}
 	return p.batchOf(partition, steps...)
 }
 

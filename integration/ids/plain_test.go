@@ -26,6 +26,14 @@ func (r *run) plainStep(rng *rand.Rand, door string, partition int32) step {
 	return s
 }
 
+// heldAndPlain returns two records of one key. Only the first has an ID, which no other operation has.
+func (r *run) heldAndPlain(rng *rand.Rand, door string, partition int32) []step {
+	plain := r.plainStep(rng, door, partition)
+	held := r.newPut("", plain.Door)
+	held.key = plain.key
+	return []step{held, plain}
+}
+
 func (r *run) pause(rng *rand.Rand) {
 	if errors.Is(r.call(rng, "/v1/topics/"+topic+"/pause", object{}, nil), errNotSent) {
 		return
