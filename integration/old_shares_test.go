@@ -101,7 +101,7 @@ func checkOldShares(t *testing.T, file string, hasIndex bool) {
 	q.expect("the remaining records", q.newMember("m").acquire(9), "0-0#2 3-3#2 4-4#1")
 	q.wantDeadLetters("2:" + rejectedAt(2))
 	if version.HasCutoffs() {
-		checkCutoffs(cutoffsOperator(t, &harness.Cluster{Brokers: []*harness.Server{s}}))
+		checkCutoffs(cutoffsOperator(t, &harness.Cluster{Brokers: []*harness.Server{s}}), metadata.FeatureLevel)
 	}
 	s.Stop()
 	archivetest.ExpectRaised(t, dir)
@@ -168,8 +168,7 @@ var oldVoidJobs = []string{
 	"void-replaced", "void-reused",
 }
 
-// checkStoredCutoffs reads the cutoffs of a stopped node. The queue has dropped most void jobs, and a new group
-// ignores their cutoffs, so no client would notice if they were misread.
+// checkStoredCutoffs reads the cutoffs of a stopped node. The queue has dropped most void jobs already.
 func checkStoredCutoffs(t *testing.T, dir string) {
 	image, err := metadata.Inspect(vfs.OS(), filepath.Join(dir, "metadata"))
 	if err != nil {
@@ -203,18 +202,20 @@ func checkStoredCutoffs(t *testing.T, dir string) {
 	}
 }
 
-func checkCutoffs(d *shareOperator) {
+func checkCutoffs(d *shareOperator, level int) {
 	finish := func(d *shareOperator, want ...string) {
 		d.t.Helper()
 		d.work("cat; echo", want...)
 		d.awaitJobs("")
 	}
-	// A new group replays every record, whichever cutoffs the old version has stored.
 	later := *d
 	later.group = "later"
 	later.configure("share.auto.offset.reset=earliest")
 	live := []string{"aborted", "dead", "kept", "moved", "prefix-2", "replaced", "reused"}
-	finish(&later, append(live, oldVoidJobs...)...)
+	if level < metadata.FeatureEndedJobs.Level { // A new group then replays every record.
+		live = append(live, oldVoidJobs...)
+	}
+	finish(&later, live...)
 
 	d.schedule(1, "kept", "kept-anew") // The topic still replaces jobs.
 	d.must(d.redrive()...)

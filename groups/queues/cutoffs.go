@@ -40,7 +40,9 @@ func (l *leaderLog) Cutoffs(id []byte) (entry.Cutoffs, error) {
 
 func (l *leaderLog) Complete(first, last batch.Offset) bool { return l.p.CompleteJobs(first, last) }
 
-func (l *leaderLog) IsCompleted(offset batch.Offset) (bool, error) { return l.p.IsCompleted(offset) }
+func (l *leaderLog) IsCompleted(offset batch.Offset) (bool, error) {
+	return l.p.IsCompleted(offset)
+}
 
 func (l *leaderLog) Confirm() dispatch.Confirmation {
 	if c := l.p.InEpoch(l.epoch).BeginConfirm(); c != nil {
