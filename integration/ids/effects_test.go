@@ -54,7 +54,7 @@ var effects = map[feature]func(r *run) int{
 		return count(r.history.Ops, wasSent)
 	},
 	plainRecords: plainBehindHeld,
-	pauses:       explained(func(h *idoracle.History) { h.HasPauses = false }),
+	pauses:       heldPlainRecords,
 	cleanup:      func(r *run) int { return int(min(r.paths.DeletedRows.Load(), r.paths.NeededPins.Load())) },
 }
 

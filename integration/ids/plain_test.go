@@ -59,3 +59,11 @@ func plainBehindHeld(r *run) (n int) {
 	}
 	return n
 }
+
+// heldPlainRecords counts the plain records outside transactions that were staged, which has given them a position.
+func heldPlainRecords(r *run) int {
+	return count(r.history.Ops, func(o idoracle.Op) bool {
+		wasStaged := func(j idoracle.Job) bool { return j.Value == o.Value && j.Position != "" }
+		return o.IsPlain && o.Transaction == "" && slices.ContainsFunc(r.history.Jobs, wasStaged)
+	})
+}

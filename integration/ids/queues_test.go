@@ -114,17 +114,13 @@ func (r *run) join(rng *rand.Rand, q *queue) error {
 	if err := beat(0, topic); err != nil {
 		return err
 	}
-	for node := range int32(len(r.kafkaAddrs)) { // The first fetch stores where the group starts.
+	for node := range int32(len(r.kafkaAddrs)) { // The first fetch gives the group its topic.
 		r.workAt(rng, &queue{name: q.name, pass: &idoracle.Group{Queue: q.name}}, node+1)
 	}
 	if err := beat(-1); err != nil {
 		return err
 	}
-	var share struct{ Partitions []struct{ Start int64 } }
-	if err := r.call(rng, "/v1/shares/"+q.name, nil, &share); err != nil || len(share.Partitions) == partitions {
-		return err
-	}
-	return fmt.Errorf("the group %s has %+v", q.name, share)
+	return r.reset(rng, q) // A partition that no fetch has reached in time would start at a later end.
 }
 
 func (r *run) create(rng *rand.Rand, q *queue) error {

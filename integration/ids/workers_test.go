@@ -153,7 +153,7 @@ func (r *run) workOverHTTP(rng *rand.Rand, q *queue) {
 // workOverKafka asks any broker, so that it also reaches a leader that was deposed.
 func (r *run) workOverKafka(rng *rand.Rand, q *queue) { r.workAt(rng, q, r.anyNode(rng)) }
 
-// workAt has a share session of one fetch for all partitions.
+// workAt has a share session for all partitions, which ends with its first jobs.
 func (r *run) workAt(rng *rand.Rand, q *queue, node int32) {
 	g := q.pass
 	t, err := r.describeTopic(node, topic)
@@ -173,14 +173,11 @@ func (r *run) workAt(rng *rand.Rand, q *queue, node int32) {
 		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions,
 			kmsg.ShareFetchRequestTopicPartition{Partition: p})
 	}
-	var response kmsg.ShareFetchResponse
-	a := idoracle.Attempt{Group: g.Name, Began: r.now(), Door: fmt.Sprint("Kafka, broker ", node)}
-	err = exchange(conn, fetch, &response)
-	r.noteFetch(g.Name, a.Began, true, errors.Join(err, failureIn(&response)))
-	if err != nil || len(response.Topics) == 0 {
+	a := idoracle.Attempt{Group: g.Name, Door: fmt.Sprint("Kafka, broker ", node)}
+	response, ok := r.fetchJobs(conn, fetch, &a)
+	if !ok {
 		return
 	}
-	a.Ended = r.now()
 	var attempts []idoracle.Attempt
 	acks := kmsg.ShareAcknowledgeRequestTopic{TopicID: t.TopicID}
 	for _, p := range response.Topics[0].Partitions {
@@ -205,6 +202,36 @@ func (r *run) workAt(rng *rand.Rand, q *queue, node int32) {
 		Topics: []kmsg.ShareAcknowledgeRequestTopic{acks},
 	}
 	r.report(rng, func() error { return sendAcknowledgements(conn, request) }, attempts...)
+}
+
+// fetchJobs sets the times of a. A broker responds at once if it does not lead some partitions, and forgets the others
+// with the session. So a second fetch asks only for those, and waits until the broker has loaded them.
+func (r *run) fetchJobs(
+	conn net.Conn, fetch *kmsg.ShareFetchRequest, a *idoracle.Attempt,
+) (_ *kmsg.ShareFetchResponse, ok bool) {
+	var response kmsg.ShareFetchResponse
+	a.Began = r.now()
+	err := exchange(conn, fetch, &response)
+	a.Ended = r.now()
+	r.noteFetch(a.Group, a.Began, true, errors.Join(err, failureIn(&response)))
+	if err != nil || len(response.Topics) == 0 {
+		return nil, false
+	}
+	others := kmsg.ShareFetchRequestForgottenTopicsData{TopicID: response.Topics[0].TopicID}
+	for _, p := range response.Topics[0].Partitions {
+		if len(p.AcquiredRecords) > 0 {
+			return &response, true
+		}
+		if p.ErrorCode != 0 {
+			others.Partitions = append(others.Partitions, p.Partition)
+		}
+	}
+	if n := len(others.Partitions); fetch.ShareSessionEpoch > 0 || n == 0 || n == partitions {
+		return &response, true
+	}
+	fetch.ShareSessionEpoch, fetch.Topics = 1, nil
+	fetch.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{others}
+	return r.fetchJobs(conn, fetch, a)
 }
 
 // failureIn returns the errors after which a leader may have locked jobs. Most brokers are not the leader.
