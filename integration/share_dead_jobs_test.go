@@ -2,7 +2,10 @@ package integration
 
 import (
 	"fmt"
+	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/integration/harness"
@@ -31,6 +34,8 @@ func TestRetentionWaitsForDeadJobs(t *testing.T) {
 		q.configure("errors.deadletterqueue.topic.name=dlq.other")
 		q.produce(letters.record(1, "", "no dead letter"))
 		letters.awaitLogStarts(0, 2)
+		q.awaitDoctor(true, fmt.Sprintf("%s-0 waits for a dead job of group %q, which no longer uses this topic "+
+			"(set the group's errors.deadletterqueue.topic.name back", letters.topic, q.group))
 		// A job of a missing group has ended, unless the group may return with the restore of its topic.
 		for _, topic := range []string{q.topic, "not-restored-yet"} {
 			r := q.deadLetter(0, "", "", deadletter.HeaderGroup+"=missing", deadletter.HeaderTopic+"="+topic)
@@ -38,7 +43,9 @@ func TestRetentionWaitsForDeadJobs(t *testing.T) {
 			q.produce(r)
 			letters.awaitLogStarts(0, 3)
 		}
+		q.awaitDoctor(true, letters.topic+`-1 waits for a dead job of the missing group "missing"`)
 		q.configure("errors.deadletterqueue.topic.name=" + letters.topic)
+		q.awaitDoctor(false, "no longer uses this topic")
 		q.want("redriven: 2 records", q.redrive()...)
 		letters.awaitLogStarts(2, 3)
 
@@ -59,18 +66,74 @@ func TestDeadLetterKeepsTheRecordToWhichItPoints(t *testing.T) {
 		q.put("0", "065", "0065", "00", "65", "000")
 		q.work(exitWithValue, "0", "00", "000", "0065", "065", "65")
 		q.awaitDeadLetters(3)
-		q.must("topic", "alter", q.topic, "--config", "retention.ms=1")
+		q.must("topic", "alter", q.topic, "--config", "chronos.share.retention.wait=true", "--config", "retention.ms=1")
 		q.awaitLogStarts(2, 0, 0)
 		q.awaitDoctor(true, fmt.Sprintf("%s-1 waits for a dead job of group %q at offset 0", q.topic, q.group))
 		q.must(q.job("drop", "1/0")...)
 		q.must(q.job("drop", "2/0")...)
 		q.awaitLogStarts(2, 0, 2)
 		q.awaitDoctor(true, fmt.Sprintf("%s-1 waits for a dead job of group %q at offset 1", q.topic, q.group))
-		q.must("topic", "alter", q.topic, "--config", "chronos.share.retention.wait=true")
 		q.configure("share.delivery.count.limit=3")
 		q.want("redriven: 1 record", q.redrive()...)
 		q.work(exitWithValue, "65")
 	})
+}
+
+func TestDeadLetterKeepsNothingInAnOrdinaryTopic(t *testing.T) {
+	t.Parallel()
+	q := newWatchedQueue(t, 1)
+	q.configure("errors.deadletterqueue.copy.record.enable=false")
+	q.put("65")
+	q.work(exitWithValue, "65")
+	q.awaitDeadLetters(1)
+	q.must("topic", "alter", q.topic, "--config", "retention.ms=1")
+	q.awaitLogStarts(1, 0, 0)
+	q.want(`"sent":0,"others":0,"lost":1,"left":0`, q.redrive("-o", "json")...)
+}
+
+// The dead letters are larger than what one request may read, and compress well.
+func TestOneRetentionCheckExpiresAllDeadJobs(t *testing.T) {
+	t.Parallel()
+	const count = 90
+	q := newWatchedQueue(t, 1)
+	letters := q.letters()
+	q.create()
+	q.must("topic", "alter", letters.topic, "--config", "segment.ms=1")
+	for i := range count {
+		q.produce(q.deadLetter(i, "", strings.Repeat("x", 900_000)))
+	}
+	q.must("topic", "alter", letters.topic, "--config", "chronos.share.retention.wait=false",
+		"--config", "retention.ms=1")
+	q.retry(func() error {
+		starts, err := kadm.NewClient(q.client).ListStartOffsets(t.Context(), letters.topic)
+		got, _ := starts.Lookup(letters.topic, 0)
+		if err != nil || got.Offset <= 0 {
+			return fmt.Errorf("nothing has expired: %+v, %w", got, err)
+		}
+		if got.Offset != count {
+			t.Fatalf("a check has deleted %d of %d dead letters", got.Offset, count)
+		}
+		return nil
+	})
+}
+
+func TestHealthNamesATopicOfJobsThatNothingCleansUp(t *testing.T) {
+	t.Parallel()
+	q := newWatchedQueue(t, 1)
+	q.must("topic", "alter", q.topic, "--config", "chronos.share.retention.wait=true", "--config", "retention.ms=1")
+	q.brokers[0].AddArgs("--topic-defaults", "cleanup.policy=compact")
+	q.crash()
+	q.put("a")
+	const text = " grows without limit, because it holds jobs and ignores its cleanup.policy=compact " +
+		"(set cleanup.policy=delete)"
+	q.awaitDoctor(true, "dlq."+q.topic+text)
+	q.must("topic", "alter", "dlq."+q.topic, "--config", "cleanup.policy=delete")
+	q.awaitDoctor(false, "dlq."+q.topic+text)
+	q.awaitDoctor(true, q.topic+text)
+	q.awaitLogStarts(0, 0, 0)
+	q.must("topic", "alter", q.topic, "--config", "cleanup.policy=delete")
+	q.awaitLogStarts(1, 0, 0)
+	q.awaitDoctor(false, "share_retention")
 }
 
 // The ID of the group is no valid topic name.

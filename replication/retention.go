@@ -2,11 +2,12 @@ package replication
 
 import (
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// RetentionGuard decides how much retention may delete in topics that may hold jobs. It is called
-// once in each round of retention, with the offset up to which retention would delete in each such
+// RetentionGuard decides how much retention may delete in topics that hold jobs. It is called once
+// in each round of retention, with the offset up to which retention would delete in each such
 // partition. It lowers the offsets of partitions whose records are still needed.
 type RetentionGuard func(limits map[*partition.Partition]batch.Offset)
 
@@ -14,29 +15,31 @@ type RetentionGuard func(limits map[*partition.Partition]batch.Offset)
 func (m *Manager) GuardRetention(guard RetentionGuard) { m.retentionGuard.Store(&guard) }
 
 // retentionLimits returns the limits for Partition.EnforceRetention. A partition that is missing
-// has the limit 0, so it keeps everything if it gets its leadership during the round.
+// has the limit 0, so it keeps everything if it gets the config or its leadership during the round.
 func (m *Manager) retentionLimits() map[*partition.Partition]batch.Offset {
-	image, hasLetters := m.Image(), false
-	for t := range image.EachTopic() {
-		hasLetters = hasLetters || t.Config.AcceptsDeadLetters
-	}
 	guard := m.retentionGuard.Load()
-	limits, unguarded := map[*partition.Partition]batch.Offset{}, []*partition.Partition{}
+	if guard == nil {
+		return nil
+	}
+	limits := map[*partition.Partition]batch.Offset{}
 	for _, p := range m.partitions() {
-		// A dead letter may point to a record in any topic of the clients.
-		t, c := image.Topic(p.Topic()), p.Config()
-		mayBeSource := hasLetters && t != nil && !t.Internal
-		if !c.RetentionWaitsForShares && !c.AcceptsDeadLetters && !mayBeSource {
-			unguarded = append(unguarded, p)
-		} else if to := p.RetentionPoint(); guard != nil && to > p.LogStart() {
+		if c := p.Config(); !c.HoldsJobs() {
+			continue
+		}
+		if to := p.RetentionPoint(); to > p.LogStart() {
 			limits[p] = to
 		}
 	}
-	if guard != nil {
-		(*guard)(limits)
-	}
-	for _, p := range unguarded {
-		limits[p] = partition.Unguarded
-	}
+	(*guard)(limits)
 	return limits
+}
+
+// KeepsForever reports whether a topic that holds jobs is never cleaned up, because its only
+// cleanup policy is the compaction that ConfigOf overrides.
+func (m *Manager) KeepsForever(t *metadata.Topic) bool {
+	if !t.HoldsJobs() {
+		return false
+	}
+	c := m.mergeConfig(t, m.store.Image().Defaults(), m.startupDefaults())
+	return c.CleanupCompact && !c.CleanupDelete
 }

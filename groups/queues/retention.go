@@ -165,7 +165,7 @@ func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
 		m.holdUnfinished(all)
 		(*guard)(m.tasks.Context(), all)
 	}
-	var held finding
+	held := m.uncleanedFinding()
 	slices.SortFunc(all, func(a, b *Expiring) int { return a.Key.Compare(b.Key) })
 	for _, e := range all {
 		if limits[e.p] = e.Limit; e.Held != "" {
@@ -173,6 +173,23 @@ func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
 		}
 	}
 	m.setRetentionFinding(held)
+}
+
+// uncleanedFinding names the topics of jobs that nothing cleans up. The leader of a topic's first
+// partition reports it.
+func (m *monitor) uncleanedFinding() (f finding) {
+	var names []string
+	for t := range m.n.o.Replicas.Image().EachTopic() {
+		if m.n.o.Replicas.KeepsForever(t) && m.n.LeaderOf(KeyOf(t, 0)) == m.n.peers.Self() {
+			names = append(names, t.Name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		f.add(fmt.Sprintf("%s grows without limit, because it holds jobs and ignores its %s=compact "+
+			"(set %[2]s=delete)", name, metadata.ConfigCleanupPolicy))
+	}
+	return f
 }
 
 // holdUnfinished keeps the unfinished jobs in the topics that wait for their share groups.
@@ -197,12 +214,30 @@ func (m *monitor) holdUnfinished(all []*Expiring) {
 	}
 }
 
-// GroupsOf returns the share groups that read a topic. It fails unless every coordinator responds.
-func (n *Node) GroupsOf(ctx context.Context, topic string) (ids []string, _ error) {
-	busy, err := n.findAllBusy(ctx, topic, -1)
-	for _, b := range busy {
-		ids = append(ids, string(b.Group))
+// ReadersOf returns the given partitions by the share groups that read their topics. It asks about
+// all topics at the same time, and fails unless every coordinator responds.
+func (n *Node) ReadersOf(ctx context.Context, all []*Expiring) (map[string][]*Expiring, error) {
+	byTopic := map[string][]*Expiring{}
+	for _, e := range all {
+		byTopic[e.Topic] = append(byTopic[e.Topic], e)
 	}
-	slices.Sort(ids)
-	return slices.Compact(ids), err
+	topics := slices.Collect(maps.Keys(byTopic))
+	found, err := InParallel(topics, func(topic string) (map[string]bool, error) {
+		busy, err := n.findAllBusy(ctx, topic, -1)
+		ids := map[string]bool{}
+		for _, b := range busy {
+			ids[string(b.Group)] = true
+		}
+		return ids, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	byGroup := map[string][]*Expiring{}
+	for i, ids := range found {
+		for id := range ids {
+			byGroup[id] = append(byGroup[id], byTopic[topics[i]]...)
+		}
+	}
+	return byGroup, nil
 }

@@ -47,9 +47,10 @@ func (m *Image) DeadLetterTopic(group, prefix string) (name string, isAutomatic 
 
 // HoldsJobs reports whether the topic's own configs make it a queue's topic or a dead-letter topic.
 // Such a topic is never compacted.
-func (t *Topic) HoldsJobs() bool {
-	return t.Config.RetentionWaitsForShares || t.Config.AcceptsDeadLetters
-}
+func (t *Topic) HoldsJobs() bool { return t.Config.HoldsJobs() }
+
+// HoldsJobs reports whether retention must ask the share groups before it deletes records.
+func (c *TopicConfig) HoldsJobs() bool { return c.RetentionWaitsForShares || c.AcceptsDeadLetters }
 
 // WaitsByDefault reports whether the topic lacks a value of ConfigRetentionWaits, and has the
 // default true. That holds for a dead-letter topic, whatever the server's defaults say.

@@ -18,12 +18,9 @@ import (
 // copied from the hidden staging log to the partition log. To settle a delivery is to record it in
 // the staging log, after which it may be deleted.
 
-// Unguarded is the limit of EnforceRetention for a partition about which no share group was asked.
-const Unguarded batch.Offset = math.MaxInt64
-
 // EnforceRetention expires idle producers, closes the files of unused segments, and deletes the
-// segments of the partition log that exceed retention.ms or retention.bytes. Records from
-// shareLimit on are kept.
+// segments of the partition log that exceed retention.ms or retention.bytes. If the topic holds
+// jobs, records from shareLimit on are kept.
 //
 // Before a delivered batch is deleted, a settlement for it is made durable in the staging log.
 // Until then the batch is the only evidence of the delivery. If the batch were deleted without a
@@ -47,8 +44,8 @@ func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct
 	if !p.isLeader.Load() { // The leader decides the log start offset.
 		return ignoreNotCheckpointed(p.advanceStartLocked(p.LocalStart(), quit))
 	}
-	if cfg.RetentionWaitsForShares && shareLimit == Unguarded { // The config is new.
-		shareLimit = 0
+	if !cfg.HoldsJobs() {
+		shareLimit = math.MaxInt64
 	}
 	return p.retainLocked(p.retentionPointLocked(cfg, shareLimit), quit)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -22,8 +23,10 @@ import (
 // whose dead jobs expire, it counts them as dropped instead.
 
 const (
-	// guardTimeout limits the guard's part of a retention pass. The next pass continues its scans.
-	guardTimeout = time.Minute
+	// guardScanTime is how long a retention pass starts new reads. The next pass continues its scans.
+	guardScanTime = time.Minute
+	// guardTimeout leaves the last read the time to store and count what has expired.
+	guardTimeout = guardScanTime + 15*time.Second
 	// guardScansMax bounds the scans of each kind that a node remembers. Beyond it, all start again.
 	guardScansMax = 4096
 )
@@ -40,6 +43,36 @@ type endedLetters struct {
 	below batch.Offset
 }
 
+// guardPass is the guard's part of one retention pass.
+type guardPass struct {
+	n      *Service
+	ctx    context.Context
+	isLate func() bool
+	// missed has the groups whose lookup has failed, so that the pass waits only once for each.
+	missed map[string]error
+}
+
+// mayRead reports whether the pass has time for another read. No number of bytes limits a pass,
+// because retention would then fall behind a queue that fails faster.
+func (p *guardPass) mayRead(d *deadLetters) bool {
+	d.scanned = 0
+	return !p.isLate()
+}
+
+// holdUnknown keeps whole partitions after an error.
+func holdUnknown(err error, some ...*queues.Expiring) {
+	for i := 0; i < len(some) && err != nil; i++ {
+		some[i].Hold(0, fmt.Sprintf("waits because its dead jobs cannot be looked up (%s)",
+			queues.MissedText(err)))
+	}
+}
+
+// unreadCause is the cause of a hold by a scan that has run out of time.
+func unreadCause(topic string) string {
+	return fmt.Sprintf("waits for the next retention check, because the last one ran out of time to "+
+		"read %s", topic)
+}
+
 // guardDeadJobs is a queues.DeadJobGuard.
 func (n *Service) guardDeadJobs(ctx context.Context, all []*queues.Expiring) {
 	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
@@ -47,25 +80,27 @@ func (n *Service) guardDeadJobs(ctx context.Context, all []*queues.Expiring) {
 	if n.guard.ended == nil || max(len(n.guard.ended), len(n.guard.pointers)) > guardScansMax {
 		n.guard = guard{map[share.Partition]endedLetters{}, map[tallyKey]*pointerScan{}}
 	}
-	fail := func(err error, some ...*queues.Expiring) {
-		for i := 0; i < len(some) && err != nil; i++ {
-			some[i].Hold(0, fmt.Sprintf("waits because its dead jobs cannot be looked up (%s)",
-				queues.MissedText(err)))
-		}
-	}
-	byTopic := map[string][]*queues.Expiring{}
+	clock := n.o.Replicas.Clock()
+	end := clock.Elapsed() + guardScanTime
+	p := guardPass{n, ctx, func() bool { return clock.Elapsed() >= end }, map[string]error{}}
+	var scans []func()
+	var waiting []*queues.Expiring
 	for _, e := range all {
-		if e.Limit > e.Start {
-			byTopic[e.Topic] = append(byTopic[e.Topic], e)
+		if e.Limit > e.Start && e.Config.RetentionWaitsForShares {
+			waiting = append(waiting, e)
+		}
+		if e.Limit > e.Start && e.Config.AcceptsDeadLetters {
+			scans = append(scans, func() { holdUnknown(p.guardLetters(e), e) })
 		}
 	}
-	for topic, some := range byTopic { // The random order gives each topic its turn.
-		fail(n.holdOriginals(ctx, topic, some), some...)
-		for _, e := range some {
-			if e.Config.AcceptsDeadLetters {
-				fail(n.guardLetters(ctx, e), e)
-			}
-		}
+	readers, err := n.ReadersOf(ctx, waiting)
+	holdUnknown(err, waiting...)
+	for group, some := range readers {
+		scans = append(scans, func() { holdUnknown(p.holdOriginals(group, some), some...) })
+	}
+	// The random order gives each scan its turn, even if another one takes all the time.
+	for _, i := range rand.Perm(len(scans)) {
+		scans[i]()
 	}
 }
 
@@ -81,26 +116,30 @@ type letterOwner struct {
 type letterGuard struct {
 	*deadLetters
 	p      letterPartition
+	missed map[string]error        // see guardPass
 	owners map[string]*letterOwner // nil for a group that does not exist
 }
 
 // guardLetters reads the records that retention is about to delete in a dead-letter topic. It stops
 // at the first dead job, unless the topic's dead jobs expire.
-func (n *Service) guardLetters(ctx context.Context, e *queues.Expiring) error {
+func (p *guardPass) guardLetters(e *queues.Expiring) error {
+	n := p.n
 	g := letterGuard{
-		deadLetters: &deadLetters{n: n, ctx: ctx, topic: e.Topic}, p: letterPartition{key: e.Key},
-		owners: map[string]*letterOwner{},
+		deadLetters: &deadLetters{n: n, ctx: p.ctx, topic: e.Topic}, p: letterPartition{key: e.Key},
+		missed: p.missed, owners: map[string]*letterOwner{},
 	}
-	from := e.Start
+	from, cause := e.Start, unreadCause(e.Topic)
 	if known := n.guard.ended[e.Key]; known.epoch == e.Epoch {
 		from = max(from, known.below)
 	}
-	for isHeld := false; from < e.Limit && !isHeld && g.canScan(); {
+	for isHeld := false; from < e.Limit && !isHeld && p.mayRead(g.deadLetters); {
 		var failed error
 		next, err := g.scan(&g.p, from, e.Limit, readBytesMax, func(l *letter) bool {
 			var isDead bool
 			isDead, failed = g.judge(l)
-			isHeld = isDead && e.Config.RetentionWaitsForShares
+			if isHeld = isDead && e.Config.RetentionWaitsForShares; isHeld {
+				cause = g.causeOf(l)
+			}
 			return failed == nil && !isHeld
 		})
 		if err = errors.Join(err, failed); err == nil && !isHeld {
@@ -111,8 +150,23 @@ func (n *Service) guardLetters(ctx context.Context, e *queues.Expiring) error {
 		}
 		from, n.guard.ended[e.Key] = next, endedLetters{e.Epoch, next}
 	}
-	e.Hold(from, "") // A dead job that waits for a person is no problem of the server.
+	e.Hold(from, cause)
 	return nil
+}
+
+// causeOf explains the hold of a dead job that no list shows. Any other one just waits for a
+// person, which is no problem of the server.
+func (g *letterGuard) causeOf(l *letter) string {
+	switch {
+	case g.owners[l.Group] == nil:
+		return fmt.Sprintf("waits for a dead job of the missing group %.100q (finish the restore of "+
+			"%.100q, or delete the dead letters)", l.Group, l.Topic)
+	case g.n.DeadLetterTopic(l.Group) != g.topic:
+		return fmt.Sprintf("waits for a dead job of group %.100q, which no longer uses this topic (set "+
+			"the group's %s back to it, then redrive or drop its dead jobs)", l.Group,
+			metadata.ConfigDeadLetterTopic)
+	}
+	return ""
 }
 
 // judge reports whether a record is the dead letter of a job that is still dead, and notes it for
@@ -123,7 +177,11 @@ func (g *letterGuard) judge(l *letter) (isDead bool, err error) {
 	}
 	owner, isKnown := g.owners[l.Group]
 	if !isKnown {
-		if owner, err = g.lookUp(l.Group); err != nil {
+		if err = g.missed[l.Group]; err == nil {
+			owner, err = g.lookUp(l.Group)
+		}
+		if err != nil {
+			g.missed[l.Group] = err
 			return false, err
 		}
 		g.owners[l.Group] = owner
@@ -179,10 +237,11 @@ func (g *letterGuard) expire(below batch.Offset) error {
 			continue
 		}
 		g.group = group
-		done := deadletter.Change{Done: deadletter.Range(0, below)}
-		if err := g.change(&letterPartition{key: g.p.key}, done); err != nil {
+		p := letterPartition{key: g.p.key}
+		if err := g.change(&p, deadletter.Change{Done: deadletter.Range(0, below)}); err != nil {
 			return err
 		}
+		owner.done = p.Done // A redrive may run during a long scan.
 		for _, key := range slices.SortedFunc(maps.Keys(owner.expiring), share.Partition.Compare) {
 			q := expireRequest{key, owner.expiring[key]}
 			if !owner.hasState[key] || !g.n.o.Replicas.Image().Supports(metadata.FeatureDeadJobs) {

@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -12,7 +11,8 @@ import (
 )
 
 // This file keeps retention from deleting the record of a dead job whose dead letter only points
-// to it. Such a dead letter is a pointer.
+// to it. Such a dead letter is a pointer. It keeps records only in a topic whose retention waits
+// for its share groups, because any reader of a topic can cause one.
 
 // pointerScan knows a group's pointers below next, in one partition of its dead-letter topic. Its
 // size depends on the partitions that the group reads, and not on the dead jobs.
@@ -29,26 +29,31 @@ type pointerScan struct {
 // pointer is the offset of a record, and that of its dead letter.
 type pointer struct{ to, at batch.Offset }
 
-// holdOriginals keeps the records to which dead letters point, in some partitions of a topic.
-func (n *Service) holdOriginals(ctx context.Context, topic string, some []*queues.Expiring) error {
-	readers, err := n.GroupsOf(ctx, topic)
-	for i := 0; i < len(readers) && err == nil; i++ {
-		if n.o.Replicas.Image().Topic(n.DeadLetterTopic(readers[i])) == nil {
-			continue
+// holdOriginals keeps the records to which a group's dead letters point, in some partitions.
+func (p *guardPass) holdOriginals(group string, some []*queues.Expiring) error {
+	topic := p.n.DeadLetterTopic(group)
+	if p.n.o.Replicas.Image().Topic(topic) == nil {
+		return nil
+	}
+	if p.isLate() {
+		for _, e := range some {
+			e.Hold(0, unreadCause(topic))
 		}
-		var d *deadLetters
-		d, err = n.openDeadLetters(ctx, readers[i], func(acl.Operation, string) bool { return true })
-		if errors.Is(err, share.ErrNotShareGroup) { // It was just deleted.
-			err = nil
-		}
-		for j := 0; d != nil && j < len(d.partitions) && err == nil; j++ {
-			err = d.holdOriginals(&d.partitions[j], some)
-		}
+		return nil
+	}
+	d, err := p.n.openDeadLetters(p.ctx, group, func(acl.Operation, string) bool { return true })
+	if errors.Is(err, share.ErrNotShareGroup) { // It was just deleted.
+		return nil
+	}
+	for i := 0; err == nil && i < len(d.partitions); i++ {
+		err = d.holdOriginals(p, &d.partitions[i], some)
 	}
 	return err
 }
 
-func (d *deadLetters) holdOriginals(p *letterPartition, some []*queues.Expiring) error {
+func (d *deadLetters) holdOriginals(
+	pass *guardPass, p *letterPartition, some []*queues.Expiring,
+) error {
 	key := tallyKey{d.group, p.key}
 	s := d.n.guard.pointers[key]
 	if s == nil || s.next > p.end {
@@ -61,12 +66,12 @@ func (d *deadLetters) holdOriginals(p *letterPartition, some []*queues.Expiring)
 			s.next, s.lowest = s.first, nil // The next lowest pointer is unknown.
 		}
 	}
-	if err := s.extend(d, p); err != nil {
+	if err := s.extend(pass, d, p); err != nil {
 		return err
 	}
 	for _, e := range some {
 		if s.next < p.end {
-			e.Hold(0, "") // The next pass reads on.
+			e.Hold(0, unreadCause(d.topic))
 		} else if l, ok := s.lowest[e.Key]; ok {
 			e.Hold(l.to, fmt.Sprintf("waits for a dead job of group %.100q at offset %d, whose dead "+
 				"letter only points to it", d.group, l.to))
@@ -76,8 +81,8 @@ func (d *deadLetters) holdOriginals(p *letterPartition, some []*queues.Expiring)
 }
 
 // extend reads on towards the end of the partition.
-func (s *pointerScan) extend(d *deadLetters, p *letterPartition) error {
-	for s.next = p.Done.Skip(s.next); s.next < p.end && d.canScan(); {
+func (s *pointerScan) extend(pass *guardPass, d *deadLetters, p *letterPartition) error {
+	for s.next = p.Done.Skip(s.next); s.next < p.end && pass.mayRead(d); {
 		next, err := d.scan(p, s.next, p.end, readBytesMax, func(l *letter) bool {
 			if source := d.source(l); l.isOurs && l.Omitted != "" && source != nil {
 				s.add(queues.KeyOf(source, l.Partition), pointer{l.Offset, l.at})
