@@ -160,11 +160,13 @@ func (a *application) stepOf(d declaration, door string) step {
 	}
 	if d.firstMs != 0 {
 		s.Rule.First, s.schedule["ts"] = a.timeOf(d.firstMs), fmt.Sprint(d.firstMs)
-		if s.notBefore = s.Rule.First; d.firstIn != 0 { // A first time that is in step keeps the pending run.
+		s.notBefore = s.Rule.First
+		if d.firstIn != 0 { // A first time that is in step keeps the pending run.
 			s.notBefore -= s.Rule.Every
 		}
 	}
-	if s.Delay = d.delay; d.delay != 0 {
+	s.Delay = d.delay
+	if d.delay != 0 {
 		s.schedule["delay"] = fmt.Sprint(d.delay.Milliseconds(), "ms")
 	}
 	if d.count > 0 {

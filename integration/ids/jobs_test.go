@@ -102,7 +102,9 @@ func committed(batches []kmsg.RecordBatch) (kept []kmsg.RecordBatch) {
 }
 
 // readPartition returns the committed batches from an offset on, as a plain consumer reads them.
-func (r *run) readPartition(rng *rand.Rand, name string, partition int32, next int64) (all []kmsg.RecordBatch, _ error) {
+func (r *run) readPartition(
+	rng *rand.Rand, name string, partition int32, next int64,
+) (all []kmsg.RecordBatch, _ error) {
 	node, err := r.leaderIn(rng, name, partition)
 	if err != nil {
 		return nil, err

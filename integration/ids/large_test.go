@@ -27,7 +27,8 @@ func (p *largeProducer) produce(rng *rand.Rand) {
 	}
 	s, partition := p.newPut("", "large"), rng.Int32N(partitions)
 	s.Value, s.isTraced = largePrefix+s.Value, true
-	if p.sent++; p.sent%2 == 0 {
+	p.sent++
+	if p.sent%2 == 0 {
 		s.IsPlain, s.schedule = true, nil
 	}
 	noise := make([]byte, batchBytesMax)

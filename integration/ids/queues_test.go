@@ -136,7 +136,8 @@ func (r *run) create(rng *rand.Rand, q *queue) error {
 
 // beginPass gives the queue's further attempts to a new group of the history. None of its workers may be running.
 func (r *run) beginPass(q *queue, g idoracle.Group) {
-	if g.Queue = q.name; !q.isJoined {
+	g.Queue = q.name
+	if !q.isJoined {
 		g.IsUnique, g.IsOrdered, g.Backoff = q.isUnique, r.has(ordering), backoff
 	}
 	q.pass = &g

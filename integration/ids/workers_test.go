@@ -135,7 +135,8 @@ func (r *run) workOverHTTP(rng *rand.Rand, q *queue) {
 	a := idoracle.Attempt{Group: g.Name, Began: r.now(), Door: fmt.Sprint("HTTP, broker ", broker+1)}
 	poll := object{"max": 1 + rng.IntN(12), "wait": pollTime.String()}
 	err := r.callBroker(broker, requestMax, path+"/receive", poll, &response)
-	if r.noteFetch(g.Name, a.Began, false, err); err != nil {
+	r.noteFetch(g.Name, a.Began, false, err)
+	if err != nil {
 		return
 	}
 	a.Ended = r.now()
