@@ -32,7 +32,8 @@ func TestASeriesKeepsItsPartition(t *testing.T) {
 			p.pass(3)
 			p.declare(2, "every=1h;count=4")
 			p.pass(2)
-			if p.wantRuns(4); p.at(1).LogEnd() != 4 {
+			p.wantRuns(4)
+			if p.at(1).LogEnd() != 4 {
 				t.Errorf("only %d runs are in the partition of the series", p.at(1).LogEnd())
 			}
 		})
@@ -79,7 +80,8 @@ func TestAStrandedEditRunsOnlyInThePartitionOfItsSeries(t *testing.T) {
 			_, err := n.Execute(t.Context(), pending.Command{
 				Op: pending.Now, Topic: n.topic.Name, Partition: 1, Position: n.job().Position,
 			})
-			if n.idle(); !errors.Is(err, pending.ErrUnavailable) || n.job().Partition != 0 {
+			n.idle()
+			if !errors.Is(err, pending.ErrUnavailable) || n.job().Partition != 0 {
 				n.t.Errorf("the error is %v, and the record is %+v", err, n.job())
 			}
 		}, []string{"new"}},

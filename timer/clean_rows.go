@@ -37,7 +37,7 @@ func (n *rowNeeds) has(r *index.Row) bool {
 		return true
 	case n.Replays == nil: // Only the present groups count. Before the first query, that keeps all.
 		return r.At >= n.Settled.Staging
-	case r.Completed != nil && staging.BlockEnd(r.ID) > n.Replays.LogStart:
+	case r.Completed != nil && entry.BlockEnd(r.ID) > n.Replays.LogStart:
 		return true
 	}
 	isBounded := r.KeptFor.Compare(r.LastCutoff()) >= 0
@@ -99,7 +99,7 @@ func appendRow(commands []staging.Command, r *index.Row) []staging.Command {
 		}
 	}
 	if r.Completed != nil {
-		commands = append(commands, r.Completed.Command(r.ID))
+		commands = append(commands, staging.CompleteJobs(r.ID, r.Completed))
 	}
 	return commands
 }

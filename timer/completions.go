@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -20,7 +21,7 @@ const unstoredBlocksMax = 4096
 type completions struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		blocks map[string]*staging.Completions // by staging.BlockID
+		blocks map[string]*entry.Completions // by entry.BlockID
 	}
 }
 
@@ -48,17 +49,17 @@ func (s *Schedule) Complete(first, last Offset) {
 	mu.Lock()
 	defer mu.Unlock()
 	if mu.blocks == nil {
-		mu.blocks = map[string]*staging.Completions{}
+		mu.blocks = map[string]*entry.Completions{}
 	}
 	for first <= last {
-		id := staging.BlockID(first)
+		id := entry.BlockID(first)
 		if mu.blocks[id] == nil {
 			if len(mu.blocks) == unstoredBlocksMax {
 				return
 			}
-			mu.blocks[id] = new(staging.Completions)
+			mu.blocks[id] = new(entry.Completions)
 		}
-		for bits, end := mu.blocks[id], min(last+1, staging.BlockEnd(id)); first < end; first++ {
+		for bits, end := mu.blocks[id], min(last+1, entry.BlockEnd(id)); first < end; first++ {
 			bits.Set(first)
 		}
 	}
@@ -71,7 +72,7 @@ func (s *Schedule) UnstoredCompletions() (commands []staging.Command) {
 	mu.Lock()
 	defer mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(mu.blocks)) {
-		commands = append(commands, mu.blocks[id].Command(id))
+		commands = append(commands, staging.CompleteJobs(id, mu.blocks[id]))
 	}
 	return commands
 }
@@ -79,7 +80,7 @@ func (s *Schedule) UnstoredCompletions() (commands []staging.Command) {
 // IsCompleted reports whether a share group has accepted the record at an offset. It may read the
 // disk. The result is not valid while the schedule recovers.
 func (s *Schedule) IsCompleted(offset Offset) (bool, error) {
-	id, mu := staging.BlockID(offset), &s.completions.mu
+	id, mu := entry.BlockID(offset), &s.completions.mu
 	mu.Lock()
 	isUnstored := mu.blocks[id].Has(offset) // Check this first, because bits move to the index.
 	mu.Unlock()

@@ -34,7 +34,7 @@ func (ap *applier) changeRow(c *staging.Command, at Offset) (err error) {
 	if c.Op.VoidsByID() {
 		id = string(batch.WithoutQuotes(c.ID)) // A delivery has the ID in this form.
 	}
-	var completed *staging.Completions
+	var completed *entry.Completions
 	if c.Op == staging.OpCompleteJobs {
 		if id, completed, err = c.Completions(); err != nil {
 			return err

@@ -31,7 +31,8 @@ func TestRelayThatMayNotSetAppendTimesCopiesNothing(t *testing.T) {
 			defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
 			lines := bufio.NewScanner(log)
 			for !strings.Contains(lines.Text(), "billing.due.in needs message.timestamp.type=LogAppendTime") {
-				if t.Log(lines.Text()); !lines.Scan() {
+				t.Log(lines.Text())
+				if !lines.Scan() {
 					t.Fatal("the relay has not named the config")
 				}
 			}

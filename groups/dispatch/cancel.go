@@ -106,7 +106,8 @@ func (g *group) walkLocked(
 	}
 	var buffer []byte
 	for l := q.ledger; err == nil; g.reconcileLocked(q, g.d.now()) {
-		if w.from, candidates, ok = w.nextOf(candidates); !ok {
+		w.from, candidates, ok = w.nextOf(candidates)
+		if !ok {
 			return nil
 		}
 		w.inspection = l.NameInspection()

@@ -178,7 +178,8 @@ func (x *Index) addRun(ctx context.Context, s *state, gap span) error {
 	}
 	s.cover(span{gap.first, end})
 	change.Set = append(change.Set, index.AuxPair{Key: stateKey(x.Kind), Value: s.encode()})
-	if x.Store.AwaitRoom(ctx.Done()); ctx.Err() != nil { // On a full disk, the change could block.
+	x.Store.AwaitRoom(ctx.Done())
+	if ctx.Err() != nil { // On a full disk, the change could block.
 		return cmp.Or(failed, ctx.Err())
 	}
 	return cmp.Or(x.Store.Apply(&change), failed)
@@ -202,7 +203,8 @@ func (x *Index) read(ctx context.Context, gap span) (entries []entry, end batch.
 		} else if err != nil {
 			return entries, end, err
 		}
-		if bytes += len(buffer); len(buffer) == 0 { // Compaction has removed the rest.
+		bytes += len(buffer)
+		if len(buffer) == 0 { // Compaction has removed the rest.
 			return entries, gap.end, nil
 		}
 		for b, rest, over := batch.Next(buffer); over == nil && end < gap.end; {

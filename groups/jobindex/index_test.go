@@ -45,7 +45,8 @@ func (w *world) Check() error                              { return nil }
 func (w *world) Bounds() (start, end batch.Offset)         { return w.start, w.end }
 
 func (w *world) Await(_ context.Context, dst []byte, from batch.Offset, _ int) ([]byte, error) {
-	if w.reads++; w.reads == w.failsAt {
+	w.reads++
+	if w.reads == w.failsAt {
 		return dst, errRead
 	}
 	if i := slices.IndexFunc(w.batches, func(b batch.Batch) bool { return b.LastOffset() >= from }); i >= 0 {
@@ -93,7 +94,8 @@ func (w *world) find(from batch.Offset, texts ...string) (others int, _ error) {
 		if err != nil || at < from || at >= w.end || !slices.Contains(texts, key) {
 			continue
 		}
-		if others--; !slices.Contains(found, at) {
+		others--
+		if !slices.Contains(found, at) {
 			w.t.Fatalf("a lookup of %v from %d misses offset %d: %v", texts, from, at, found)
 		}
 	}

@@ -168,7 +168,8 @@ func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
 	held := m.uncleanedFinding()
 	slices.SortFunc(all, func(a, b *Expiring) int { return a.Key.Compare(b.Key) })
 	for _, e := range all {
-		if limits[e.p] = e.Limit; e.Held != "" {
+		limits[e.p] = e.Limit
+		if e.Held != "" {
 			held.add(e.p.Name() + " " + e.Held)
 		}
 	}

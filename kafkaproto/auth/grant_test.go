@@ -67,7 +67,8 @@ func TestPersonOfAGrant(t *testing.T) {
 			if !strings.Contains(got, c.want) || !strings.Contains(doubt, c.doubt) || c.doubt == "" && doubt != "" {
 				t.Errorf("got %s, with the doubt %q", got, doubt)
 			}
-			if f.clock.Advance(time.Hour); f.Stats().Doubt != "" {
+			f.clock.Advance(time.Hour)
+			if f.Stats().Doubt != "" {
 				t.Error("the doubt has lasted for an hour")
 			}
 		})

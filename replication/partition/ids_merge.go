@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file merges a recurring record that version 0.6.0 accepted while a partition was offline with
-// the record that it has missed there. See "Unmerged records" in timer/DESIGN.md.
+// This file merges a recurring record that version 0.6.0 accepted while a partition was offline
+// with the record that it has missed there. See "Unmerged records" in timer/DESIGN.md.
 
 // mergeMissed merges the unmerged records among the IDs of st. The caller has the locks of a
 // declaration.

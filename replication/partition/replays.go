@@ -10,8 +10,8 @@ import (
 // were cancelled or replaced. See "Resets and later groups" in timer/DESIGN.md.
 
 // A topic's partitions together remember the IDs of its last recentJobs records, and each at least
-// those of recentJobsMin, although all readers have passed them. A topic that nobody reads remembers
-// unreadFactor times as many. A new leader reads them again.
+// those of recentJobsMin, although all readers have passed them. A topic that nobody reads
+// remembers unreadFactor times as many. A new leader reads them again.
 const recentJobs, recentJobsMin, unreadFactor = 1 << 16, 1 << 12, 64
 
 // mayHaveQueues returns false if no share group can ever get a job that is delivered now.

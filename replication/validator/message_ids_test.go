@@ -10,7 +10,8 @@ import (
 func TestOnlyAStoredMessageIDMayHaveHalfOfASurrogatePair(t *testing.T) {
 	for id, isRefused := range map[string]bool{`"a\ud83d"`: true, `"\ud83d\ude00\ufffd"`: false, `a\ud83d`: false} {
 		builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
-		appendErr := builder.Append(batch.RecordFields{Headers: []batch.Header{{Key: batch.HeaderMessageID, Value: []byte(id)}}})
+		headers := []batch.Header{{Key: batch.HeaderMessageID, Value: []byte(id)}}
+		appendErr := builder.Append(batch.RecordFields{Headers: headers})
 		b, err := builder.Build(nil)
 		var r batch.Reader
 		if err := errors.Join(appendErr, err, r.Reset(b, 0)); err != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
-	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // Row is what a partition remembers about the delivered records with one schedule ID. An ID has a
@@ -26,8 +25,8 @@ type Row struct {
 	// The cutoffs up to KeptFor void no record from the partition-log offset KeptTo on.
 	KeptFor entry.Position
 	KeptTo  Offset
-	// Completed is nil unless ID is a staging.BlockID. Its bits are never changed in place.
-	Completed *staging.Completions
+	// Completed is nil unless ID is an entry.BlockID. Its bits are never changed in place.
+	Completed *entry.Completions
 	// At is the staging offset of the last batch that has changed or repeated the row.
 	At Offset
 
@@ -83,8 +82,8 @@ func rowOf(id string, v []byte) (Row, error) {
 	r.PinnedAt, r.At = UnixMs(d.Signed()), Offset(d.Unsigned(math.MaxInt64))
 	if d.Len() > 0 {
 		r.KeptFor, r.KeptTo = readPosition(&d), Offset(d.Unsigned(math.MaxInt64))
-		if bits := d.Text(staging.BlockOffsets / 8); len(bits) > 0 {
-			r.Completed = new(staging.Completions)
+		if bits := d.Text(entry.BlockOffsets / 8); len(bits) > 0 {
+			r.Completed = new(entry.Completions)
 			copy(r.Completed[:], bits)
 		}
 	}

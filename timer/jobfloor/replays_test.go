@@ -56,7 +56,8 @@ func TestALongRebuildStartsAgainWhenAConsumerHasPassedMostOfIt(t *testing.T) {
 	tracker.MayHave(7)
 	long, _ := tracker.BeginRebuild()
 	tracker.respond(Floor{Offset: None, Replays: &Replays{Recent: end - 10, Unread: end}}, end)
-	if short, ok := tracker.BeginRebuild(); long.From != 0 || tracker.AddRebuilt(long, nil) || !ok || short.From != end-10 {
+	short, ok := tracker.BeginRebuild()
+	if long.From != 0 || tracker.AddRebuilt(long, nil) || !ok || short.From != end-10 {
 		t.Errorf("the rebuilds are %+v and %+v", long, short)
 	}
 }

@@ -333,10 +333,11 @@ func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isId
 const growth = 4
 
 // setFloorLocked lowers the groups' floor for the replays. Their IDs go before the filters can
-// exceed the budget, because a blind tracker makes every record with an ID write to every partition.
+// exceed the budget, because a blind tracker makes each ID write to every partition.
 func (t *Tracker) setFloorLocked(f Floor) {
 	j := &t.mu
-	if j.floor = j.groupsFloor; f.Replays == nil {
+	j.floor = j.groupsFloor
+	if f.Replays == nil {
 		return
 	}
 	wanted := f.Replays.Recent

@@ -67,7 +67,7 @@ const (
 	// OpKeepRow notes that the cutoffs up to the position in Key void no record from the
 	// partition-log offset Key.Due on.
 	OpKeepRow Op = 17
-	// OpCompleteJobs notes offsets that a share group has accepted. See Completions.
+	// OpCompleteJobs notes offsets that a share group has accepted. See CompleteJobs.
 	OpCompleteJobs Op = 18
 
 	opLast = OpCompleteJobs

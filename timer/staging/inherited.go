@@ -64,10 +64,12 @@ type Away struct {
 
 // ParseAway checks and parses the result of Record.Stored. The record aliases p.
 func ParseAway(p []byte) (a Away, err error) {
-	if a.Decision, err = CheckRecord(p); err != nil {
+	a.Decision, err = CheckRecord(p)
+	if err != nil {
 		return a, err
 	}
-	if a.Record.Record, _, err = batch.ParseRecord(p); err != nil {
+	a.Record.Record, _, err = batch.ParseRecord(p)
+	if err != nil {
 		return a, err
 	}
 	options, err := a.Decision.Options()
@@ -105,7 +107,8 @@ func Restage(records []Record, c Commit) (_ batch.Batch, info Info, _ error) {
 		dst = appendStaged(dst, rec, &d)
 	}
 	f := singleFrame(batch.KindStaged, c.Now)
-	if f.count = len(records); info.Supersedes {
+	f.count = len(records)
+	if info.Supersedes {
 		f.attributes |= batch.AttrSupersedes
 	}
 	return f.seal(dst), info, nil

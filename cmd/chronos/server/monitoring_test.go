@@ -122,7 +122,8 @@ func TestHTTPNeedsALoginIfKafkaDoes(t *testing.T) {
 		} {
 			words := strings.Split(request, " ")
 			r, _ := http.NewRequestWithContext(t.Context(), words[0], "http://"+s.web.Addr().String()+words[1], http.NoBody)
-			if r.Close = true; words[2] != "" {
+			r.Close = true
+			if words[2] != "" {
 				r.SetBasicAuth("admin", words[2])
 			}
 			response, err := http.DefaultClient.Do(r)

@@ -261,7 +261,8 @@ func (s *jobScan) addRecord(job dispatch.Job, b batch.Batch, r batch.Record) {
 		}
 		s.isUnchecked = err != nil
 		tag := ledger.Tag{IsVoid: c.Voids(position, s.isUnique), IsCancelled: c.Cancels(position)}
-		if tag.ReplacedAt = c.Replaced.Offset; err == nil && tag.Ends(job.SparedBelow) {
+		tag.ReplacedAt = c.Replaced.Offset
+		if err == nil && tag.Ends(job.SparedBelow) {
 			s.Next = job.Offset + 1
 			return
 		}

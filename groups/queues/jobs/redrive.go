@@ -200,7 +200,8 @@ func (r *redriveRun) read(
 			s.endRun(visited)
 			s.runFirst = l.at
 		}
-		if s.stop = s.add(l); s.stop == nil {
+		s.stop = s.add(l)
+		if s.stop == nil {
 			visited = l.at + 1
 		}
 		return s.stop == nil

@@ -47,7 +47,8 @@ func (v *preview) add(one *httpapi.Schedule) {
 	if reason := v.whyNot(one); reason != "" {
 		count, shown, v.Reason = &v.Refused, &v.RefusedSchedules, cmp.Or(v.Reason, reason)
 	}
-	if *count++; len(*shown) < previewMax {
+	*count++
+	if len(*shown) < previewMax {
 		*shown = append(*shown, *one)
 	}
 }

@@ -130,7 +130,8 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		if response.Refused > 0 {
 			return nil, refusedMove(response.Reason)
 		}
-		if response.Note, err = c.explainUnmoved(&f, c.deliversNow(op, due)); err != nil {
+		response.Note, err = c.explainUnmoved(&f, c.deliversNow(op, due))
+		if err != nil {
 			return nil, err
 		}
 	}

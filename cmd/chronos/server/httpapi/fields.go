@@ -93,7 +93,8 @@ func fieldsOf(text []byte) (map[string]json.RawMessage, error) {
 		if fields[name] != nil {
 			return invalidf("%v", strictjson.Repeated(name))
 		}
-		if fields[name] = value; value[0] != '[' {
+		fields[name] = value
+		if value[0] != '[' {
 			return nil
 		}
 		return strictjson.Each(value, func(_, element []byte) error {

@@ -57,7 +57,8 @@ func (v value) mustBe(want string) error {
 func (v value) each(limit int, fn func(name string, raw json.RawMessage) error) error {
 	count := 0
 	return strictjson.Each(v.raw, func(quoted, raw []byte) error {
-		if count++; count > limit {
+		count++
+		if count > limit {
 			return errorf(ErrTooLarge, "%s has more than %d entries; send fewer", v.name, limit)
 		}
 		if quoted == nil {

@@ -78,7 +78,8 @@ func dependentsOf(image *metadata.Image, groups []*metadata.ReplicaGroup) *Depen
 			if !has[t.Partitions[index].Group] {
 				continue
 			}
-			if d.Partitions++; len(d.Names) < PartitionsMax {
+			d.Partitions++
+			if len(d.Names) < PartitionsMax {
 				d.Names = append(d.Names, Partition{t.Name, int32(index)})
 			}
 		}
