@@ -116,13 +116,16 @@ func TestACommandCancelsJobsInEveryState(t *testing.T) {
 					t.Errorf("want %q in\n%s", text, s.Text.String())
 				}
 			}
-			put("user-1/a", "65", "0s", 0)
+			run := func(value string) { // Only the runs of a recurring record leave each other alone.
+				s.call(`POST /v1/topics/mails/records {"value":"` + value + `","schedule":{"every":"1h","id":"user-1/a"}}`)
+				s.expect("schedule trigger --http " + s.server.http + " --topic mails --id user-1/a")
+			}
+			run("65")
 			put("user-10/a", "65", "0s", 0)
-			put("user-1/a", "1", "0s", 1)
+			run("1")
 			s.expect("queue work mails --count 3 -- sh -c exit${IFS}$(cat)")
 			s.await("GET /v1/shares/mails", `"dead_lettered":2`)
-			put("user-1/a", "0", "0s", 0)
-			put("user-1/a", "0", "1h", 1)
+			run("0")
 
 			cancel := "schedule cancel --http " + s.server.http + " --topic mails " + selection
 			want(cancel+" --dry-run", "3 to drop; 0 running, without a retry\n  mails: 1 ready, 1 retrying, 1 dead")

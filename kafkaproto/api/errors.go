@@ -104,6 +104,7 @@ var mappings = []mapping{
 	// Storage errors precede batch errors. They may wrap the error for a corrupt batch on disk, which
 	// is not the client's fault.
 	{partition.ErrOffline, kerr.KafkaStorageError},
+	{partition.ErrSiblingOffline, kerr.KafkaStorageError},
 	{log.ErrCorrupt, kerr.KafkaStorageError},
 	{log.ErrUnreadable, kerr.KafkaStorageError},
 	{log.ErrTruncated, kerr.KafkaStorageError},
