@@ -117,7 +117,8 @@ func TestACommandCancelsJobsInEveryState(t *testing.T) {
 				}
 			}
 			run := func(value string) { // Only the runs of a recurring record leave each other alone.
-				s.call(`POST /v1/topics/mails/records {"value":"` + value + `","schedule":{"every":"1h","id":"user-1/a"}}`)
+				s.call(`POST /v1/topics/mails/records {"partition":0,"value":"` + value +
+					`","schedule":{"every":"1h","id":"user-1/a"}}`)
 				s.expect("schedule trigger --http " + s.server.http + " --topic mails --id user-1/a")
 			}
 			run("65")

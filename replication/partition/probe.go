@@ -68,7 +68,7 @@ func (r Probe) Siblings() *Siblings { return r.p.siblings() }
 // Annotate appends an annotation to the staging log.
 func (r Probe) Annotate(a staging.Annotation) error {
 	commands := staging.BuildCommands(clock.ToMs(r.p.node.Clock.Now()), nil)
-	_, err := sink{r.p}.Command(staging.WithAnnotations(commands, []staging.Annotation{a}))
+	_, err := sink(r).Command(staging.WithAnnotations(commands, []staging.Annotation{a}))
 	return err
 }
 

@@ -40,7 +40,7 @@ Dead letters of other groups are skipped. A job stays dead if its topic is absen
 not get it. The command says why, and still exits with 0; its JSON counts such jobs as unreachable.
 --topic or --all-groups sends to a topic that the group does not read, with a warning. A dead letter
 counts as lost if it has no copy of the record and the original was deleted. The server logs each
-one. With --all-groups, a job that has outlived a replacement or a reset reaches the other groups too.`
+one. With --all-groups, a job that has outlived its replacement reaches the other groups too.`
 
 const (
 	// redriveRate is the default rate in records per second. It is low enough that the queue's other

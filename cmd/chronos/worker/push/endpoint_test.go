@@ -79,11 +79,11 @@ func TestStatuses(t *testing.T) {
 		}
 	}
 	for want, statuses := range map[kgo.AckStatus][]int{
-		kgo.AckAccept:  {200, 202, 204, 299},
+		kgo.AckAccept: {200, 202, 204, 299},
 		kgo.AckRelease: {
-301, 302, 303, 307, 308, 401, 403, 404, 405, 407, 408, 409, 423, 425, 429, 500, 502, 503, 504, 599, 600,
-},
-		kgo.AckReject:  {400, 402, 410, 413, 422, 499},
+			301, 302, 303, 307, 308, 401, 403, 404, 405, 407, 408, 409, 423, 425, 429, 500, 502, 503, 504, 599, 600,
+		},
+		kgo.AckReject: {400, 402, 410, 413, 422, 499},
 	} {
 		for _, status := range statuses {
 			requests.Store(0)

@@ -64,8 +64,6 @@ func (a admin) orderWarnings(ctx context.Context, o *options, p *Plan) (all []Wa
 	return all
 }
 
-func mayHaveRecords(p service.Offsets) bool { return p.Err != nil || p.Start < p.End }
-
 // recordsBeforeStart counts the offsets before the group's start. It omits what it cannot read.
 func (a admin) recordsBeforeStart(ctx context.Context, o *options) (n int64) {
 	starts, _ := a.groupStarts(ctx, o.group)
