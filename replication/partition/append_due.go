@@ -116,8 +116,8 @@ func (p *Partition) awaitReplaced(ctx context.Context, ids []string, st *appendS
 	for _, id := range st.scheduleIDs.Cancelled {
 		isCancelled[id] = true
 	}
-	hashes := recordid.Hashes(slices.DeleteFunc(ids, func(id string) bool { return isCancelled[id] }))
-	return p.awaitIDs(ctx, hashes, false, st)
+	replaced := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return isCancelled[id] })
+	return p.awaitIDs(ctx, recordid.Hashes(replaced), false, st)
 }
 
 // awaitDetached waits until this partition has delivered the detached records that a batch for any

@@ -44,8 +44,8 @@ func (p *Partition) scheduleWithQueues() *timer.Schedule {
 }
 
 // findJobs adds to n.Jobs the IDs that may have a job in this partition, or a pending record that
-// may become one. n belongs to a batch for another partition, and has the pending records already.
-func (p *Partition) findJobs(ids []string, hashes []uint64, n *recordid.Batch) {
+// may become one. n belongs to a batch for another partition.
+func (p *Partition) findJobs(ids []string, hashes []uint64, pending []string, n *recordid.Batch) {
 	s := p.scheduleWithQueues()
 	if s == nil {
 		return
@@ -57,20 +57,11 @@ func (p *Partition) findJobs(ids []string, hashes []uint64, n *recordid.Batch) {
 		}
 		n.Jobs[id] = recordid.AppendRef(n.Jobs[id], here)
 	}
-	known := s.MayHaveJobs(hashes)
-	if len(n.Superseded) == 0 {
-		for _, i := range known {
-			add(ids[i])
-		}
+	for _, i := range s.MayHaveJobs(hashes) {
+		add(ids[i])
 	}
-	for i := 0; i < len(ids) && len(n.Superseded) > 0; i++ {
-		isKnown := len(known) > 0 && known[0] == i
-		if isKnown {
-			known = known[1:]
-		}
-		if isKnown || recordid.EndsWith(n.Superseded[ids[i]], p.index) {
-			add(ids[i])
-		}
+	for _, id := range pending {
+		add(id)
 	}
 	if len(n.Cancelled) > 0 && s.HasForgottenJobs() {
 		n.Forgetful = append(n.Forgetful, here)

@@ -114,13 +114,12 @@ func (n *Siblings) lookUp(
 		if err := q.awaitDetached(ctx, st); err != nil {
 			return err
 		}
-		if len(scheduled) > 0 {
-			if err := q.findScheduleIDs(ctx, scheduled, hashes, st); err != nil {
-				return err
-			}
+		pending, err := q.findScheduleIDs(ctx, scheduled, hashes, st)
+		if err != nil {
+			return err
 		}
 		if len(voiding) > 0 {
-			q.findJobs(voiding, voidingKeys, &st.scheduleIDs)
+			q.findJobs(voiding, voidingKeys, pending, &st.scheduleIDs)
 		}
 		if len(newKeys) > 0 && !st.txnStaged {
 			if err := q.awaitCancellations(ctx, newKeys, st.isRelease); err != nil {
@@ -138,14 +137,14 @@ func (n *Siblings) lookUp(
 	return cmp.Or(n.checkAllOpen(others), err)
 }
 
-// findScheduleIDs adds to st the IDs that may have a pending record in this partition. st belongs
-// to a batch for another partition.
+// findScheduleIDs adds to st the IDs that may have a pending record in this partition, and returns
+// them. st belongs to a batch for another partition.
 func (p *Partition) findScheduleIDs(
 	ctx context.Context, ids []string, hashes []uint64, st *appendState,
-) error {
+) (found []string, _ error) {
 	s, n := p.staging.Load(), &st.scheduleIDs
-	if s == nil {
-		return nil
+	if s == nil || len(ids) == 0 {
+		return nil, nil
 	}
 	// A release always guesses, because consumers and a shutdown wait for its commit marker. So
 	// does a transaction's batch without cancellations, which can only miss a warning.
@@ -153,11 +152,10 @@ func (p *Partition) findScheduleIDs(
 	if !neverWaits && !s.schedule.MayGuess(len(ids)) {
 		// If this partition closes instead, the lookup reports every ID, which is safe.
 		if err := p.AwaitSchedule(ctx); err != nil && !p.closed.Load() {
-			return err
+			return nil, err
 		}
 	}
 	var before entry.Position
-	var found []string
 	err := s.schedule.EachPendingID(ids, hashes, func(i int) {
 		found = append(found, ids[i])
 		if n.Superseded == nil {
@@ -170,9 +168,9 @@ func (p *Partition) findScheduleIDs(
 		n.Superseded[ids[i]] = recordid.AppendRef(n.Superseded[ids[i]], here)
 	})
 	if err != nil {
-		return p.lookupError(err)
+		return nil, p.lookupError(err)
 	}
-	return p.awaitReplaced(ctx, found, st)
+	return found, p.awaitReplaced(ctx, found, st)
 }
 
 // findMessageIDs finds the message IDs of another partition's batch that this partition already

@@ -59,8 +59,16 @@ func New(ids int64) *Filter {
 	return f
 }
 
-// NewSparse returns an empty filter that has almost no false positives until it has 1 MiB.
-func NewSparse() *Filter { return &Filter{isSparse: true} }
+// NewSparse returns an empty filter that has almost no false positives until it has 1 MiB. Up to
+// that size, it takes as many IDs as like has into its first layer, which keeps lookups short. like
+// may be nil.
+func NewSparse(like *Filter) *Filter {
+	f := &Filter{isSparse: true}
+	if like != nil {
+		f.grow(int(min(like.ids*9/8/idsPerSparseBlock, sparseBlocksMax)))
+	}
+	return f
+}
 
 // grow adds a layer of about the given number of blocks, unless BytesMax is reached.
 func (f *Filter) grow(blocks int) {
@@ -122,7 +130,7 @@ func (f *Filter) AddNew(hashes []uint64) {
 // than single calls, and needs exclusive access.
 func (f *Filter) Matches(hashes []uint64) (indexes []int) {
 	for i, h := range hashes {
-		if i%loadsAtOnce == 0 {
+		if i%loadsAtOnce == 0 && f.blocks > sparseBlocksMax { // A small filter is in the cache.
 			f.load(hashes[i:min(i+loadsAtOnce, len(hashes))])
 		}
 		if f.HasHash(h) {

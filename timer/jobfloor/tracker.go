@@ -151,7 +151,7 @@ func (t *Tracker) Add(hashes []uint64, end Offset, hasQueues bool) {
 func (t *Tracker) keepLocked(hashes []uint64) {
 	j := &t.mu
 	if j.newer == nil {
-		j.newer = idfilter.NewSparse() // Each false positive costs a row until retention passes it.
+		j.newer = idfilter.NewSparse(j.older) // A false positive costs a row until retention passes it.
 	}
 	j.newer.AddNew(hashes)
 	if t.bytesLocked() > t.budget.Limit() {
