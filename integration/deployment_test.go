@@ -157,8 +157,8 @@ func (d *deployment) deploy(kind, order string) {
 			if status := d.post("/topics/mails/records", jobs, nil); status/100 != 2 {
 				d.t.Fatalf("the jobs got the status %d", status)
 			}
-			if kind == "kafka" && order == "WPA" { // Without a queue, the failing job is dropped.
-				d.await("share describe mails -o json", `"accepted":2,"dead_lettered":0,"dropped":1`)
+			if kind == "kafka" && order == "WPA" { // Even without a queue, the failing job is kept.
+				d.await("share describe mails -o json", `"accepted":2,"dead_lettered":1,"dropped":0`)
 				d.check(d.ran.Truncate(0))
 			}
 		case step == 'W' && kind == "kafka":

@@ -49,7 +49,7 @@ func TestJobIsDeclaredAgainAtEachBroker(t *testing.T) {
 	for i := range int32(3) {
 		changed := declare(i, fmt.Sprint(i), 5+i)
 		same := declare((i+1)%3, fmt.Sprint(i), 5+i)
-		if changed.DueMs != first.DueMs || same.Partition != i || same.Position != changed.Position {
+		if changed.DueMs != first.DueMs || same.Partition != first.Partition || same.Position != changed.Position {
 			t.Errorf("first %+v, then changed %+v, then the same %+v", first, changed, same)
 		}
 	}

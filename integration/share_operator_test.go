@@ -488,7 +488,15 @@ func testShareCompressedRedrive(t *testing.T, brokers []*harness.Server) {
 		d.want("redriven: 2 records", "share", "redrive", d.group)
 	}
 	d.work("echo $(wc -c)", "1048000", "5000000")
-	for _, r := range storedRecords(t, brokers[0].Addr(), "dlq."+d.topic, 4) {
+	known, err := harness.Metadata(brokers[0].Addr(), "dlq."+d.topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	leader := brokers[0]
+	if len(brokers) > 1 {
+		leader = brokers[known.Topics[0].Partitions[0].Leader-1]
+	}
+	for _, r := range storedRecords(t, leader.Addr(), "dlq."+d.topic, 4) {
 		if len(r.Value) < len(noise) {
 			t.Errorf("a dead letter has %d bytes, and the headers %q", len(r.Value), r.Headers)
 		}

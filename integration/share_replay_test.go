@@ -7,7 +7,7 @@ import (
 )
 
 // Each broker is killed in turn, so both the leaders and the coordinator change after the reset.
-func TestAResetReplaysCancelledJobsAfterFailovers(t *testing.T) {
+func TestAResetLeavesOutCancelledJobsAfterFailovers(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSettledCluster(t, 3)
 	d := cutoffsOperator(t, c)
@@ -28,6 +28,6 @@ func TestAResetReplaysCancelledJobsAfterFailovers(t *testing.T) {
 	}
 	d = cutoffsOperator(t, c)
 	cancel("last")
-	d.work("cat; echo", "before", "kept")
+	d.work("cat; echo", "kept")
 	d.awaitJobs("")
 }

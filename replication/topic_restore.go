@@ -102,7 +102,7 @@ func (m *Manager) BeginTopicRestore(
 		config, err := result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
 		err = cmp.Or(err, remoteErr, config.CheckRemote())
 		if err = cmp.Or(err, checkRoom(result.Topic, spec, rooms)); err == nil {
-			err = admitLevel(image, spec.Level)
+			err = admitLevel(image, max(spec.Level, metadata.StatedLevel(spec.Defaults)))
 		}
 		return []metadata.Command{c}, err
 	}

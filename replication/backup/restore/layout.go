@@ -53,7 +53,7 @@ type replica struct {
 func (p *replica) dirName() string { return datadir.PartitionDir(p.TopicID, p.Index) }
 
 func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
-	source, err := metadata.DecodeImage(m.Metadata)
+	source, defaults, err := metadata.DecodeBackup(m.Metadata, m.TopicDefaults)
 	if err != nil {
 		return nil, fmt.Errorf("read the metadata of backup %s: %w", m.ID, err)
 	}
@@ -63,7 +63,7 @@ func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
 	}
 	c := metadata.RestoredCluster{
 		Node: o.NodeID, Restore: metadata.Restore{Backup: m.ID, TakenAt: m.TakenAt, Epoch: epoch},
-		Defaults: m.TopicDefaults,
+		Defaults: defaults,
 	}
 	if _, err := metadata.ParseConfigs(c.Defaults); err != nil {
 		return nil, fmt.Errorf("read the topic defaults of backup %s: %w; use the release of chronos that "+

@@ -257,8 +257,7 @@ func (c *HTTPClient) exchange(
 	if err != nil {
 		return err
 	}
-	// Without this header, a server of version 0.6.0 reports the backup job as outdated.
-	request.Header.Set("Chronos-Feature-Level", strconv.Itoa(metadata.FeatureLevel))
+	request.Header.Set(httpapi.LevelHeader, strconv.Itoa(metadata.FeatureLevel))
 	if body != nil {
 		request.Header.Set("Content-Type", mediaType)
 	}

@@ -117,7 +117,7 @@ func (o *OAuth) issuerFlags() []setting {
 			"claims that hold the user's groups, for ACLs with Group: principals"),
 		newFlag("oauth-scope", optionalText(&o.Scope, flagvalue.ListKind),
 			"scopes that a token must all have, in scope or scp"),
-		strictFlag(),
+		strictFlag(o),
 	}
 }
 
@@ -146,7 +146,7 @@ func (c *Config) connectionFlags() []setting {
 			"accept HTTP writes without a login from other machines; all but producing also need "+
 				"remote reads"),
 		&row{
-			name: "http-allow-remote-reads", isSwitch: true, value: optionalSwitch(&c.HTTPRemoteReads),
+			name: "http-allow-remote-reads", isSwitch: true, value: remoteReads{c},
 			help: "let other machines read records over HTTP without a login, within any enforced ACLs " +
 				"(default: only if a Kafka listener without a login is open to them)",
 		},

@@ -25,8 +25,8 @@ func (c *Config) NeedsLogin() bool {
 // default, they may if whoever reaches the bound HTTP address can do so over Kafka's protocol. A
 // proxy for an address on loopback may have any clients.
 func (c *Config) AllowsRemoteReads(web net.Addr) bool {
-	if c.HTTPRemoteReads != "" {
-		return c.HTTPRemoteReads == "true"
+	if c.HTTPRemoteReads || c.HTTPLocalReads {
+		return !c.HTTPLocalReads
 	}
 	webHost, _, _ := net.SplitHostPort(c.HTTPAddr)
 	return c.hasListener(func(l Listener) bool {
@@ -36,14 +36,25 @@ func (c *Config) AllowsRemoteReads(web net.Addr) bool {
 	})
 }
 
-// optionalSwitch returns a value for "true" or "false", which is empty until it is set.
-func optionalSwitch(target *string) *flagvalue.Value[string] {
-	boolean := flagvalue.Boolean(new(bool))
-	return flagvalue.Optional(&flagvalue.Value[string]{
-		Target: target, Kind: boolean.Kind, Format: func(text string) string { return text },
-		Parse: func(text string) (string, error) {
-			isOn, err := boolean.Parse(text)
-			return strconv.FormatBool(isOn), err
-		},
-	})
+// remoteReads is the value of --http-allow-remote-reads, which is empty until it is set.
+type remoteReads struct{ c *Config }
+
+func (r remoteReads) Type() string { return flagvalue.Boolean(new(bool)).Type() }
+
+func (r remoteReads) String() string {
+	if !r.c.HTTPRemoteReads && !r.c.HTTPLocalReads {
+		return ""
+	}
+	return strconv.FormatBool(!r.c.HTTPLocalReads)
+}
+
+func (r remoteReads) Set(text string) error {
+	isOn := false
+	if text != "" {
+		if err := flagvalue.Boolean(&isOn).Set(text); err != nil {
+			return err
+		}
+	}
+	r.c.HTTPRemoteReads, r.c.HTTPLocalReads = isOn, !isOn && text != ""
+	return nil
 }

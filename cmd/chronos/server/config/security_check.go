@@ -118,7 +118,7 @@ func (c *Config) checkAuthorization() error {
 	case mode == authz.Enforce && c.HTTPRemoteWrites:
 		return usage.Errorf("--http-allow-remote-writes has no effect while authorization is " +
 			"enforced, because the ACLs decide who may write; remove the flag")
-	case mode != authz.Enforce && open < 0 && (c.HTTPRemoteWrites || c.HTTPRemoteReads == "true"):
+	case mode != authz.Enforce && open < 0 && (c.HTTPRemoteWrites || c.HTTPRemoteReads):
 		return usage.Errorf("--http-allow-remote-reads and --http-allow-remote-writes have no effect, " +
 			"because HTTP needs a login if every Kafka listener does; remove them, and give HTTP clients " +
 			"credentials")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -122,6 +123,9 @@ func TakePath(mayLack []string) string {
 	return CutsPath + "?" + url.Values{mayLackParameter: {strings.Join(mayLack, ",")}}.Encode()
 }
 
+// LevelHeader has the highest feature level that a command knows.
+const LevelHeader = "Chronos-Feature-Level"
+
 func takeCut(c *call) (any, error) {
 	mayLack := strings.FieldsFunc(url.Values(c.query).Get(mayLackParameter),
 		func(r rune) bool { return r == ',' })
@@ -131,6 +135,12 @@ func takeCut(c *call) (any, error) {
 			"may lack a quorum", requestTimeout)
 	} else if err != nil {
 		return nil, cutProblem(err)
+	}
+	known, _ := strconv.Atoi(c.request.Header.Get(LevelHeader)) // 0 changes nothing.
+	taken.Metadata, taken.TopicDefaults, err = metadata.Understate(taken.Metadata,
+		taken.TopicDefaults, known)
+	if err != nil {
+		return nil, err
 	}
 	c.audit("cut taken for a backup", zap.String("cut", string(taken.ID)),
 		zap.Int("partitions", len(taken.Partitions)), zap.Int64("pause_us", taken.PauseMicros))

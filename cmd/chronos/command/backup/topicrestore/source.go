@@ -35,7 +35,7 @@ type source struct {
 }
 
 func newSource(m *backup.Manifest, s objectstore.Store, topic string) (*source, error) {
-	image, err := metadata.DecodeImage(m.Metadata)
+	image, _, err := metadata.DecodeBackup(m.Metadata, m.TopicDefaults)
 	if err != nil {
 		return nil, fmt.Errorf("read the metadata of backup %s: %w", m.ID, err)
 	}
