@@ -171,7 +171,7 @@ func (w *World) sendWithIDs(cl *kgo.Client, n int) {
 	key := w.Tracker.add(withID, dueMs, here)
 	id := strconv.Itoa(key.Number)
 	w.sendNow(cl, key, RecordOf(Events, here, key, dueMs, HeaderID, id))
-	w.Tracker.change(key, func(e *entry) { e.mayEnd, e.mayBeDropped = true, n%3 == 0 })
+	w.Tracker.change(key, func(e *entry) { e.mayEnd = true })
 	endKey, end := key, RecordOf(Events, there, history.Key{Producer: -1}, 0, HeaderCancel, id)
 	if n%3 == 1 {
 		dueMs = DueIn(Ahead)

@@ -255,7 +255,7 @@ func (r *Restored) verifyJobs(reads []history.Read) {
 		}
 	}
 	r.joinSharers(jobs)
-	mayBeDropped := func(key history.Key) bool { return r.after.entries[key].mayBeDropped }
+	mayBeDropped := func(key history.Key) bool { return r.after.entries[key].mayEnd }
 	r.Await(func() error { return r.shares.checkAllAccepted(reads, mayBeDropped) })
 }
 

@@ -140,7 +140,7 @@ func (h *shareHistory) confirm(records []*kgo.Record) (isAny bool) {
 }
 
 // checkAllAccepted returns an error unless the member has accepted exactly the given records.
-// Only a cancelled one may be missing.
+// Only a cancelled or replaced one may be missing.
 func (h *shareHistory) checkAllAccepted(
 	reads []history.Read, mayBeDropped func(history.Key) bool,
 ) error {

@@ -47,9 +47,6 @@ type entry struct {
 	mayEnd   bool
 	endedMs  int64
 	replaces *history.Key // nil unless the record is a replacement
-	// mayBeDropped is set before a cancellation is sent, which also reaches a delivered record that
-	// waits in a share group.
-	mayBeDropped bool
 }
 
 type recordKey struct {
@@ -100,10 +97,11 @@ func (b *Tracker) change(key history.Key, change func(*entry)) {
 	change(b.entries[key])
 }
 
+// mayBeDropped reports whether a cancellation or a replacement may have reached a record's job.
 func (b *Tracker) mayBeDropped(key history.Key) bool {
 	b.Lock()
 	defer b.Unlock()
-	return b.entries[key] != nil && b.entries[key].mayBeDropped
+	return b.entries[key] != nil && b.entries[key].mayEnd
 }
 
 // Succeed records a successful operation of the given kind.
