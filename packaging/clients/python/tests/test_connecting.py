@@ -102,8 +102,8 @@ def test_a_missing_queue(server: Server, caplog: pytest.LogCaptureFixture) -> No
         queue.declare()
         queue.add(1)
         until(lambda: jobs)
-    (warning,) = caplog.messages
-    assert "there is no queue late" in warning
+    # A poll in the middle of the creation gets a warning with another cause.
+    assert sum("there is no queue late" in warning for warning in caplog.messages) == 1
 
 
 def test_a_worker_waits_for_a_queue_that_is_half_created(queue: Queue, proxy: Proxy) -> None:
