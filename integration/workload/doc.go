@@ -12,7 +12,7 @@
 //	O  order: each producer's order is kept, and all clients see the same record at an offset
 //	S  scheduling: no record is delivered early, and none stays pending
 //	G  groups: committed offsets skip no record and never decrease
-//	Q  queues: a share group gets every record that was not ended, and none after a confirmed acceptance
+//	Q  queues: a share group gets every job that is not void, and none after a confirmed acceptance
 //	V  liveness: all clients make progress
 //	C  consistency: the replicas have the same bytes
 //	H  history: each epoch has one leader; epochs and high watermarks never decrease

@@ -20,47 +20,47 @@ type Config struct {
 	KafkaAddr        string // host:port to listen on for Kafka clients, or Off
 	HTTPAddr         string // host:port to listen on for /health, /metrics and the HTTP API
 	HTTPRemoteWrites bool   // the HTTP API accepts writes from other machines
-	// These open or close the records to other machines. Without either, see AllowsRemoteReads.
-	HTTPRemoteReads, HTTPLocalReads bool
-	MetricsAddr                     string // host:port to listen on for monitoring alone; none if empty
-	HTTPConnections                 int64  // maximum number of open HTTP connections
-	HTTPWorkers                     int64  // further connections, most of which may poll for jobs
-	AdvertisedAddr                  string // host:port for clients; derived from KafkaAddr if empty
-	AutoCreateTopics                bool
-	NumPartitions                   int64  // default partition count of a new topic
-	MaxPartitions                   int64  // limit on the partitions of all topics together
-	TopicDefaults                   string // default topic configs, as name=value pairs
-	SegmentBytes                    int64  // size at which a log segment is rolled
-	JournalBytes                    int64  // size of the commit journal
-	FsyncMode                       string
-	FsyncInterval                   time.Duration // time between fsyncs in periodic mode
-	TickMs                          int64         // resolution of the timing wheel
-	WheelSize                       int64         // slots of the timing wheel
-	MaxClockJump                    time.Duration // largest trusted forward clock jump; 0 is unlimited
-	MaxDowntime                     time.Duration // longest trusted downtime at startup; 0 is unlimited
-	RetentionCheck                  time.Duration // interval between checks for expired segments
-	CacheMemory                     int64         // bytes cached for consumers; serve replaces 0 by its default
-	CompactionCheck                 time.Duration // interval between checks for logs to compact
-	CompactionMemory                int64         // bytes for the key map of a compaction
-	CompactionRate                  int64         // bytes per second; 0 is unlimited
-	ScrubInterval                   time.Duration // time between the starts of scrubs; 0 disables them
-	ScrubRate                       int64         // bytes per second
-	DedupTTL                        time.Duration // default retention of message IDs
-	MaxRequestBytes                 int64         // limit for Produce and group requests
-	FetchBytes                      int64         // limit for the records in a fetch response
-	MaxIdle                         time.Duration // time after which an idle Kafka connection is closed
-	Groups                          Groups
-	Producers                       Producers
-	Cluster                         Cluster
-	Remote                          Remote
-	Security                        Security
-	MaxConnections                  int64 // limit on Kafka connections; the longest-idle one is evicted
-	MaxPerAddress                   int64 // limit on Kafka connections per remote IP; 0 is unlimited
-	Consumer                        Consumer
-	Share                           Share
-	LogLevel                        string
-	LogFormat                       string
-	ConfigFile                      string
+	HTTPRemoteReads  bool   // other machines may read records; see AllowsRemoteReads
+	HTTPLocalReads   bool   // they may not, even if a Kafka listener is open to them
+	MetricsAddr      string // host:port to listen on for monitoring alone; none if empty
+	HTTPConnections  int64  // maximum number of open HTTP connections
+	HTTPWorkers      int64  // further connections, most of which may poll for jobs
+	AdvertisedAddr   string // host:port for clients; derived from KafkaAddr if empty
+	AutoCreateTopics bool
+	NumPartitions    int64  // default partition count of a new topic
+	MaxPartitions    int64  // limit on the partitions of all topics together
+	TopicDefaults    string // default topic configs, as name=value pairs
+	SegmentBytes     int64  // size at which a log segment is rolled
+	JournalBytes     int64  // size of the commit journal
+	FsyncMode        string
+	FsyncInterval    time.Duration // time between fsyncs in periodic mode
+	TickMs           int64         // resolution of the timing wheel
+	WheelSize        int64         // slots of the timing wheel
+	MaxClockJump     time.Duration // largest trusted forward clock jump; 0 is unlimited
+	MaxDowntime      time.Duration // longest trusted downtime at startup; 0 is unlimited
+	RetentionCheck   time.Duration // interval between checks for expired segments
+	CacheMemory      int64         // bytes cached for consumers; serve replaces 0 by its default
+	CompactionCheck  time.Duration // interval between checks for logs to compact
+	CompactionMemory int64         // bytes for the key map of a compaction
+	CompactionRate   int64         // bytes per second; 0 is unlimited
+	ScrubInterval    time.Duration // time between the starts of scrubs; 0 disables them
+	ScrubRate        int64         // bytes per second
+	DedupTTL         time.Duration // default retention of message IDs
+	MaxRequestBytes  int64         // limit for Produce and group requests
+	FetchBytes       int64         // limit for the records in a fetch response
+	MaxIdle          time.Duration // time after which an idle Kafka connection is closed
+	Groups           Groups
+	Producers        Producers
+	Cluster          Cluster
+	Remote           Remote
+	Security         Security
+	MaxConnections   int64 // limit on Kafka connections; the longest-idle one is evicted
+	MaxPerAddress    int64 // limit on Kafka connections per remote IP; 0 is unlimited
+	Consumer         Consumer
+	Share            Share
+	LogLevel         string
+	LogFormat        string
+	ConfigFile       string
 
 	given string // the flags that the operator has set, separated by spaces
 

@@ -106,8 +106,7 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		err = bulk.run(records)
 	}
 	response := bulk.counts.BulkResponse
-	response.Matched += len(records)
-	response.DueMs = due
+	response.Matched, response.DueMs = response.Matched+len(records), due
 	if c.deliversNow(op, due) {
 		response.Warnings = usedRunWarnings(bulk.counts.changed...)
 	}
