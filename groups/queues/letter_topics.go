@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -16,6 +17,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
+
+// LetterRetention is how long a new dead-letter topic keeps the letters of jobs that are no longer
+// dead, whether the server or a queue's creation makes it.
+const LetterRetention = 30 * 24 * time.Hour
 
 // This file finds, creates and measures the dead-letter topics.
 
@@ -83,6 +88,8 @@ func (n *Node) ensureLetterTopic(
 		Name: name, Partitions: 1, ReplicationFactor: -1, Creator: worker,
 		Configs: map[string]string{
 			metadata.ConfigDeadLetterQueue: "true", metadata.ConfigCleanupPolicy: "delete",
+			metadata.ConfigRetentionMs:    fmt.Sprint(LetterRetention.Milliseconds()),
+			metadata.ConfigRetentionBytes: "-1",
 		},
 	}}, false)[0]
 	if created.Err == nil {

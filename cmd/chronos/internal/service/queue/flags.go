@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -55,7 +56,7 @@ type options struct {
 func newOptions() *options {
 	return &options{
 		partitions: 6, attempts: 10, backoff: time.Second, factor: 3, backoffMax: time.Hour,
-		jitter: 0.2, retention: 30 * day,
+		jitter: 0.2, retention: queues.LetterRetention,
 	}
 }
 

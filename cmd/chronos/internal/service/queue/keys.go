@@ -30,7 +30,9 @@ func (p *Plan) Key(one *Part, name string) string {
 	case slices.ContainsFunc(one.wanted, func(s setting) bool { return s.key == name }):
 	case one == &p.Group:
 		return flagsOfConfigs[name]
-	case one == &p.DeadLetters && name == metadata.ConfigRetentionMs:
+	case one == &p.DeadLetters && name == metadata.ConfigRetentionMs &&
+		// The default deletes no dead job, but the key with the same value would.
+		(one.Action != ActionCreate || one.Settings[metadata.ConfigRetentionWaits] != ""):
 		return "dead-letter-retention"
 	case one == &p.Topic && isQueue && name == metadata.ConfigScheduleReplaceJobs:
 		return "replace-jobs"
