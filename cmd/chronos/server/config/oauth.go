@@ -34,13 +34,12 @@ type OAuth struct {
 	JWKSTokenFile      string
 	// MoreIssuers is the text of --oauth-more-issuers, and Prefix is set only in its entries.
 	MoreIssuers, Prefix string
-	Strict              bool // has no effect; see strictFlag
+	Strict              bool // has no effect, because the checks of 0.6.0's option always apply
 }
 
 // strictFlag accepts the line that chronos secure of 0.6.0 has written into each configuration.
-func strictFlag(o *OAuth) setting {
-	value := flagvalue.Boolean(&o.Strict)
-	value.Format = func(bool) string { return "true" }
+func strictFlag() setting {
+	value := flagvalue.Boolean(new(true))
 	parse := value.Parse
 	value.Parse = func(text string) (bool, error) {
 		if isOn, _ := parse(text); !isOn {
@@ -162,7 +161,7 @@ func (o *OAuth) checkKeySource(flag string) error {
 func (c *Config) checkOAuth() error {
 	const required = "--oauth-issuer and --oauth-audience"
 	o, unset := c.Security.OAuth, Default().Security.OAuth
-	unset.Strict = o.Strict // chronos secure of 0.6.0 has set it without an issuer.
+	unset.Strict = o.Strict // A program may set it without an issuer.
 	switch isSet := o != unset; {
 	case !isSet && slices.Contains(c.Security.mechanismList(), auth.OAuthBearer):
 		return usage.Errorf("OAUTHBEARER needs %s; give them, or remove it from --sasl-mechanisms",

@@ -36,7 +36,7 @@ func TestMoreIssuers(t *testing.T) {
 			Issuer: "https://k.example", Audience: "a,b", Prefix: "k8s:", JWKSURL: "file:///keys.json",
 			PrincipalClaim: "sub", GroupsClaim: "g",
 		},
-		{Issuer: "j", Audience: "007", Prefix: "j/", PrincipalClaim: "x,y", Strict: true},
+		{Issuer: "j", Audience: "007", Prefix: "j/", PrincipalClaim: "x,y"},
 	}
 	all, err := issuersInFile(t, `super-users: [Group:k8s:ops]
 oauth-more-issuers:

@@ -136,9 +136,11 @@ func takeCut(c *call) (any, error) {
 	} else if err != nil {
 		return nil, cutProblem(err)
 	}
-	known, _ := strconv.Atoi(c.request.Header.Get(LevelHeader)) // 0 changes nothing.
-	taken.Metadata, taken.TopicDefaults, err = metadata.Understate(taken.Metadata,
-		taken.TopicDefaults, known)
+	known, unstated := strconv.Atoi(c.request.Header.Get(LevelHeader))
+	if unstated == nil && known < metadata.FeatureLevel {
+		taken.Metadata, taken.TopicDefaults, err = metadata.Understate(taken.Metadata,
+			taken.TopicDefaults, known)
+	}
 	if err != nil {
 		return nil, err
 	}
