@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -160,8 +161,13 @@ func (h *orderHistory) cancelOrMove(id string) {
 		verb, more = "move", `, "in": "2h"`
 	}
 	h.t.Logf("%s %s over HTTP", verb, id)
-	got := h.requestAny("POST", "/v1/schedules/"+verb, fmt.Sprintf(`{"topic": %q, "id": %q%s}`, orderTopic, id, more))
+	path, body := "/v1/schedules/"+verb, fmt.Sprintf(`{"topic": %q, "id": %q%s}`, orderTopic, id, more)
 	_, isPending := h.pending[id]
+	if verb == "move" && !isPending {
+		h.anyBroker().expect(http.StatusConflict, "POST", path, body)
+		return
+	}
+	got := h.anyBroker().request("POST", path, body)
 	if found := got["done"].(float64) + got["unchanged"].(float64); (found == 1) != isPending || found > 1 {
 		h.t.Fatalf("%s %s returns %v, but these are pending: %v", verb, id, got, h.pending)
 	}
@@ -170,9 +176,10 @@ func (h *orderHistory) cancelOrMove(id string) {
 	}
 }
 
-func (h *orderHistory) requestAny(method, path, body string) map[string]any {
+// anyBroker points the client to the HTTP API of a random broker.
+func (h *orderHistory) anyBroker() *dataClient {
 	h.http = h.brokers[h.rng.IntN(len(h.brokers))].config.HTTPAddr
-	return h.request(method, path, body)
+	return h.dataClient
 }
 
 // checkList compares the pending records of an ID with the model. An empty id compares all records.
@@ -182,7 +189,7 @@ func (h *orderHistory) checkList(id string) {
 		path += "&id=" + id
 	}
 	var got, want []string
-	for _, one := range h.requestAny("GET", path, "")["schedules"].([]any) {
+	for _, one := range h.anyBroker().request("GET", path, "")["schedules"].([]any) {
 		got = append(got, fmt.Sprint(one.(map[string]any)["id"], ": ", one.(map[string]any)["key"]))
 	}
 	for name, key := range h.pending {

@@ -90,6 +90,12 @@ func (c *dataClient) topicID(topic string) kadm.TopicID {
 // request sends an HTTP request and returns the decoded JSON response.
 func (c *dataClient) request(method, path, body string) map[string]any {
 	c.t.Helper()
+	return c.expect(http.StatusOK, method, path, body)
+}
+
+// expect returns the JSON of a response, which must have the given status.
+func (c *dataClient) expect(status int, method, path, body string) map[string]any {
+	c.t.Helper()
 	r, err := http.NewRequestWithContext(c.timeoutCtx(), method, "http://"+c.http+path, strings.NewReader(body))
 	if err != nil {
 		c.t.Fatal(err)
@@ -107,7 +113,7 @@ func (c *dataClient) request(method, path, body string) map[string]any {
 	if err == nil {
 		err = json.Unmarshal(text, &result)
 	}
-	if err != nil || response.StatusCode != http.StatusOK {
+	if err != nil || response.StatusCode != status {
 		c.t.Fatalf("%s %s: %s, %v\n%s", method, path, response.Status, err, text)
 	}
 	return result
