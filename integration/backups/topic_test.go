@@ -110,7 +110,10 @@ type tripwire struct {
 
 func newTripwire(t *testing.T, server *harness.Server) *tripwire {
 	wire := &tripwire{tripped: make(chan struct{}, 1)}
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.HTTPAddr()})
+	// It adds no X-Forwarded-For, which would make the command a client on another machine.
+	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: server.HTTPAddr()})
+	}}
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if trips := wire.trips.Load(); trips != nil && r.StatusCode == http.StatusOK && (*trips)(r.Request) &&

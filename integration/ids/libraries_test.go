@@ -139,7 +139,7 @@ func (l library) startCallers(producers *crew) {
 			switch {
 			case err == nil && failure == "":
 				l.acknowledge(s)
-			case strings.Contains(failure, "schedule.expire"): // The call has outlasted the job's deadline.
+			case strings.Contains(failure, "schedule-expire"): // The call has outlasted the job's deadline.
 				s.IsAborted = strings.HasPrefix(failure, "InvalidError") // That class promises no effect.
 			default: // Each fault is far shorter than a call's retries.
 				l.t.Errorf("the call %v has failed: %v %s", callOf(s), err, failure)
