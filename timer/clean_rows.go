@@ -33,7 +33,7 @@ func (s *Schedule) rowNeeds() rowNeeds {
 // has reports whether a row may still void or revive a job, or keeps the ID of a dead one.
 func (n *rowNeeds) has(r *index.Row) bool {
 	switch {
-	case r.PinnedAt != 0 && int64(n.Settled.At-r.PinnedAt) <= n.PinMs:
+	case r.ID == staging.MarkRow, r.PinnedAt != 0 && int64(n.Settled.At-r.PinnedAt) <= n.PinMs:
 		return true
 	case n.Replays == nil: // Only the present groups count. Before the first query, that keeps all.
 		return r.At >= n.Settled.Staging
@@ -86,6 +86,9 @@ func (c *cleaner) repeatRows() error {
 
 // appendRow appends the commands that restore a row.
 func appendRow(commands []staging.Command, r *index.Row) []staging.Command {
+	if r.ID == staging.MarkRow { // It stays even without a mark.
+		return append(commands, staging.Mark{Before: r.KeptFor, End: r.KeptTo}.KeepRow())
+	}
 	for _, c := range [...]staging.Command{
 		{Op: staging.OpCancelJobs, Key: entry.Key{Position: r.Cancelled}},
 		{Op: staging.OpReplaceJobs, Key: entry.Key{Position: r.Replaced}},

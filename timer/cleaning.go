@@ -137,8 +137,8 @@ type lastPass struct {
 	// batch headers and message IDs.
 	overhead int64
 	at       UnixMs
-	// archives is the part of overhead that history takes. Each pass copies it, so as much garbage may
-	// collect before the next one.
+	// archives is the part of overhead that history and the trail take. Each pass copies it, so as
+	// much garbage may collect before the next one.
 	archives int64
 	// rowBytes is the size of the rows that the pass has appended again, which end at rowsEnd.
 	rowBytes int64
@@ -396,6 +396,10 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 		ttl := time.Duration(min(c.r.IDTTLMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		c.keep.IDsAfter = c.s.o.Clock.NowFor(ttl) - UnixMs(c.r.IDTTLMs)
 	}
+	c.keep.TrailFrom, c.keep.HasTrail, err = c.findTrail()
+	if err != nil {
+		return err
+	}
 	journal, _ := c.s.journalState()
 	c.keep.ArchivesFrom, c.firstArchive = c.s.archivesFrom(&journal), journal.FirstArchive
 	// A merged segment may get the end offset of an old segment. Clear the counts now, so that an
@@ -430,6 +434,9 @@ func (c *cleaner) unneeded() Offset {
 	end := min(c.to, c.r.IDsFrom, c.keep.OpenFrom)
 	if c.firstArchive > 0 {
 		end = min(end, c.firstArchive)
+	}
+	if c.keep.HasTrail {
+		end = min(end, c.keep.TrailFrom)
 	}
 	for _, last := range c.keep.Producers {
 		if last.LastOffset >= 0 {
@@ -486,9 +493,7 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.MinKeep) ([
 	if left.Records > 0 && left.Changed {
 		g.shorter = append(g.shorter, b.BaseOffset())
 	}
-	if left.IsArchive {
-		c.archives += int64(len(b))
-	}
+	c.archives += int64(left.Archived)
 	g.records += uint64(left.Records)
 	g.changed, g.other = g.changed || left.Changed, g.other || left.Other
 	if floor == compaction.Nothing {

@@ -92,10 +92,6 @@ func (s *Schedule) HasQueues() bool {
 // HasGroups returns false if no share group reads the partition now or has a dead job from it.
 func (s *Schedule) HasGroups() bool { return s.jobFloor.MayHaveGroups() || s.rows.mayHavePins() }
 
-// HasForgottenJobs reports whether the partition has no share group, and its first one could get
-// jobs that MayHaveJob denies.
-func (s *Schedule) HasForgottenJobs() bool { return s.jobFloor.HasForgotten() }
-
 // MayHaveJobs returns the ascending indexes of the hashes for which MayHaveJob is true. It is
 // several times faster than single calls.
 func (s *Schedule) MayHaveJobs(hashes []uint64) []int {
@@ -141,9 +137,13 @@ func (s *Schedule) BeginFloor() (finish func(Floor)) {
 	term := s.jobFloor.BeginQuery(s.o.Clock.Elapsed())
 	s.readRows(false)
 	return func(f Floor) {
+		mark, isKnown := s.rows.mark() // This precedes the moment; see HasMarkedSince.
+		if f.Replays != nil {
+			f.Replays = &Replays{LogStart: f.Replays.LogStart, MarkedTo: mark.End}
+		}
 		now := jobfloor.Moment{Staging: Offset(s.dueNowFrom.Load())}
 		now.PartitionLog, now.StagingEnd, now.At = s.partitionLog.End(), s.stagingLog.End(), s.wall()
-		if isIdle := s.jobFloor.FinishQuery(term, f, now, !s.o.ClockTrusted()); !isIdle {
+		if isIdle := s.jobFloor.FinishQuery(term, f, now, !s.o.ClockTrusted()); !isIdle || !isKnown {
 			s.needFloor()
 		}
 		s.wakeForJobIDs()

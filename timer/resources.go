@@ -30,7 +30,9 @@ type Limits struct {
 	// ClaimHeldFor is the least time for which a share group's claim holds the floor. 0 stands for
 	// jobfloor.ClaimHeldFor.
 	ClaimHeldFor time.Duration
-	Paths        *Paths // optional
+	// RecentJobs is the number of a topic's last records that no mark passes. 0 stands for recentJobs.
+	RecentJobs int
+	Paths      *Paths // optional
 }
 
 // Paths tells a simulation how often the rarer paths were taken.
@@ -39,6 +41,8 @@ type Paths struct {
 	Takeovers   atomic.Int64
 	NeededPins  atomic.Int64 // lookups in which only a pin has shown that an ID may have a job
 	DeletedRows atomic.Int64
+	// Recalls counts the readings of a topic's trails, and RecalledCutoffs what they have found.
+	Recalls, RecalledCutoffs atomic.Int64
 }
 
 // DefaultLimits returns the limits for which the zero value stands.

@@ -121,6 +121,15 @@ func (r *rows) hasSummary() bool {
 	return r.mu.ready != nil
 }
 
+func (r *rows) mark() (m staging.Mark, isKnown bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.ready == nil {
+		return m, false
+	}
+	return r.mu.ready.mark, true
+}
+
 func (r *rows) mayHaveCutoffs() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -177,11 +186,15 @@ type rowSummary struct {
 	hasCutoffs, hasPins bool
 	hasPrefixes         bool
 	hasPrefixOf         [staging.CommandIDMax + 1]bool // by length
+	mark                staging.Mark
 }
 
 func (m *rowSummary) add(r *index.Row) {
 	if m == nil || r.Deleted {
 		return
+	}
+	if r.ID == staging.MarkRow {
+		m.mark.Before, m.mark.End = entry.Later(m.mark.Before, r.KeptFor), max(m.mark.End, r.KeptTo)
 	}
 	hash := []uint64{idfilter.Hash(r.ID)}
 	if r.PinnedAt != 0 {

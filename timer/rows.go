@@ -30,6 +30,9 @@ func (ap *applier) voidEarlier(d *staging.Decision, p entry.Position) error {
 
 // changeRow applies a command at a staging offset to the row of its ID.
 func (ap *applier) changeRow(c *staging.Command, at Offset) (err error) {
+	if c.Op == staging.OpMark {
+		return nil
+	}
 	id := string(c.ID)
 	if c.Op.VoidsByID() {
 		id = string(batch.WithoutQuotes(c.ID)) // A delivery has the ID in this form.

@@ -97,6 +97,11 @@ type ScheduleIDs interface {
 	// Cutoffs covers every acknowledged operation on an ID. It returns a *RemoteError instead of
 	// waiting long for the partition's index.
 	Cutoffs(id []byte) (entry.Cutoffs, error)
+	// HasForgotten returns false if Recall succeeds for every offset from one on.
+	HasForgotten(from batch.Offset) bool
+	// Recall returns a *RemoteError while HasCutoffs and Cutoffs may miss an operation on the job at
+	// an offset, and has the partition search for those. It must precede them.
+	Recall(offset batch.Offset) error
 	// Find returns the ascending offsets, from one on, of the records that may have one of the IDs. It
 	// misses none, and waits for remote storage.
 	Find(ctx context.Context, ids [][]byte, from batch.Offset) ([]batch.Offset, error)

@@ -41,7 +41,16 @@ func (r Replay) Obeyed(
 // withCutoffs completes the plan of a read that has already been made. An earlier call could miss a
 // cancellation that came before one of the records.
 func (q *queue) withCutoffs(r readPlan) readPlan {
-	if r.cutoffs == nil && q.log.HasCutoffs() {
+	switch {
+	case r.cutoffs != nil:
+	case q.log.HasForgotten(r.from):
+		r.cutoffs = func(offset batch.Offset, id []byte) (c entry.Cutoffs, _ error) {
+			if err := q.log.Recall(offset); err != nil {
+				return c, err
+			}
+			return q.log.Cutoffs(id)
+		}
+	case q.log.HasCutoffs():
 		r.cutoffs = func(_ batch.Offset, id []byte) (entry.Cutoffs, error) { return q.log.Cutoffs(id) }
 	}
 	r.replay = Replay{q.log, q.baseline}

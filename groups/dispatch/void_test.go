@@ -49,6 +49,9 @@ func (l *leaderLog) HasCutoffs() (has bool) {
 	return has
 }
 
+func (*leaderLog) HasForgotten(batch.Offset) bool { return false }
+func (*leaderLog) Recall(batch.Offset) error      { return nil }
+
 func (l *leaderLog) Cutoffs(id []byte) (c entry.Cutoffs, err error) {
 	l.p.withIDs(func(ids *scheduleIDs) {
 		if c = ids.cutoffs[string(id)]; ids.isBehind {

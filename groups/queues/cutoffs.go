@@ -29,13 +29,43 @@ func (l *leaderLog) HasCutoffs() bool {
 
 func (l *leaderLog) Cutoffs(id []byte) (entry.Cutoffs, error) {
 	c, err := l.p.Cutoffs(id)
-	if errors.Is(err, timer.ErrIndexBehind) {
-		notify := func(wake func()) func() bool {
-			return l.n.o.Replicas.Clock().AfterFunc(indexRetry, wake).Stop
-		}
-		err = &dispatch.RemoteError{Cause: err, IsIndex: true, LocalStart: math.MaxInt64, Notify: notify}
+	return c, l.retryIfBehind(err)
+}
+
+// retryIfBehind makes the dispatcher wait for an index that is not ready.
+func (l *leaderLog) retryIfBehind(err error) error {
+	if !errors.Is(err, timer.ErrIndexBehind) {
+		return err
 	}
-	return c, err
+	notify := func(wake func()) func() bool {
+		return l.n.o.Replicas.Clock().AfterFunc(indexRetry, wake).Stop
+	}
+	return &dispatch.RemoteError{Cause: err, IsIndex: true, LocalStart: math.MaxInt64, Notify: notify}
+}
+
+func (l *leaderLog) HasForgotten(from batch.Offset) bool {
+	s := l.p.Schedule()
+	if s == nil {
+		return false
+	}
+	hasForgotten, err := s.HasForgotten(from)
+	return hasForgotten || err != nil
+}
+
+func (l *leaderLog) Recall(offset batch.Offset) error {
+	s := l.p.Schedule()
+	if s == nil {
+		return nil
+	}
+	switch hasForgotten, err := s.HasForgotten(offset); {
+	case err != nil && !errors.Is(err, timer.ErrIndexBehind):
+		return l.p.ScheduleError(err)
+	case hasForgotten:
+		l.p.WantRecall(offset)
+	case err == nil:
+		return nil
+	}
+	return l.retryIfBehind(timer.ErrIndexBehind)
 }
 
 func (l *leaderLog) Complete(first, last batch.Offset) bool { return l.p.CompleteJobs(first, last) }

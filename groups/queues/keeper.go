@@ -30,7 +30,7 @@ const (
 
 // keeper does the background work for the cutoffs of the partitions that this node leads. It tells
 // each its floor, which is the first offset that a group needs, and tidies void jobs away. Its
-// failures cost only space and accurate counts.
+// failures cost only space and accurate counts, or delay a group that needs forgotten jobs.
 type keeper struct {
 	n     *Node
 	tasks *task.Group
@@ -72,6 +72,7 @@ func (k *keeper) start() {
 			return pause
 		})
 	}
+	k.serve(work.Recalls, k.recallAll)
 	k.tasks.Go(k.pinOldLetters)
 	k.tasks.Go(k.dateLetters)
 	k.tasks.Go(k.indexAhead)
@@ -135,24 +136,25 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 		case isHeld:
 			h.From = max(h.From, p.LogStart())
 			floor := timer.Floor{Offset: h.From, PinMs: pinMs, HasUnpinned: h.HasUnpinned}
-			finish[p](k.withReplays(p, floor))
+			k.setFloor(p, finish[p], floor)
 			k.n.lookups.prepare(ledIndex{p, jobindex.Jobs}, max(h.From, p.LocalStart()))
 			if hasTooManyJobs(p) {
 				k.n.monitor.noteOldJob(p, h)
 			}
 		default:
-			finish[p](k.withReplays(p, timer.Floor{Offset: timer.NoFloor, PinMs: pinMs}))
+			k.setFloor(p, finish[p], timer.Floor{Offset: timer.NoFloor, PinMs: pinMs})
 		}
 	}
 	return err
 }
 
-// withReplays adds to a floor what a reset or a later group may need.
-func (k *keeper) withReplays(p *partition.Partition, f timer.Floor) timer.Floor {
+// setFloor finishes a query, and lets the partition forget the jobs that no group needs.
+func (k *keeper) setFloor(p *partition.Partition, finish func(timer.Floor), f timer.Floor) {
+	f.Replays = p.Replays()
+	finish(f)
 	if topic := k.n.o.Replicas.Image().Topic(p.Topic()); topic != nil {
-		f.Replays = p.Replays(len(topic.Partitions))
+		_ = p.ForgetOldJobs(len(topic.Partitions)) // The next round tries again.
 	}
-	return f
 }
 
 // tidy drops the jobs that the partitions' risen cutoffs have made void. left and the result have

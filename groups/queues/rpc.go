@@ -173,6 +173,7 @@ func (n *Node) serve() {
 	resetAsCall.Handle(n, n.handleResetAs)
 	resetCall.Handle(n, n.handleReset)
 	settleCall.Handle(n, n.handleSettle)
+	trailCall.Handle(n, n.handleTrail)
 	visitCall.Handle(n, n.handleVisit)
 	voidCall.Handle(n, n.handleVoid)
 }

@@ -47,6 +47,7 @@ func TestSimulatedQueues(t *testing.T) {
 			t.Errorf("seed %d %v has not cleaned or tiered its logs", seed, r.features)
 		}
 		takeovers.Add(s.paths.Takeovers.Load())
+		t.Logf("%d recalls have found %d cutoffs", s.paths.Recalls.Load(), s.paths.RecalledCutoffs.Load())
 		if s.isTight() && s.paths.Rests.Load() == 0 {
 			t.Errorf("seed %d %v has shared no change of the index", seed, r.features)
 		}
@@ -213,6 +214,9 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 			}
 		}
 		o.ScheduleLimits.ClaimHeldFor, o.ScheduleLimits.Paths = claimHeldFor, &s.paths
+		if s.seed%5 != 4 { // The leaders forget every job that no queue needs.
+			o.ScheduleLimits.RecentJobs = 1
+		}
 		o.Remote = tier.Config{
 			Open:        func(context.Context) (objectstore.Store, error) { return storeClient{&s.store, p.life}, nil },
 			DeleteDelay: time.Second, Sizes: tier.Sizes{ObjectBytes: 32 << 10, BlockBytes: 8 << 10, PageObjects: 4},

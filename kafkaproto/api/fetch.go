@@ -105,7 +105,6 @@ func (s *Service) fetch(c *call, r *kmsg.FetchRequest) (Reply, error) {
 					CurrentEpoch:     batch.LeaderEpoch(p.CurrentLeaderEpoch),
 					LastFetchedEpoch: batch.LeaderEpoch(p.LastFetchedEpoch),
 					ReadCommitted:    f.committed,
-					IsConsumer:       true,
 				},
 			})
 		}

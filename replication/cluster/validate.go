@@ -91,6 +91,10 @@ func validLookupResult(f *recordid.LookupResult) (err error) {
 			}
 		}
 	}
+	for _, m := range f.Marks {
+		err = cmp.Or(err, validRef(staging.SupersededRef{Partition: m.Partition, Before: m.Before}),
+			topology.ValidRange("offset", min(m.End, m.LogStart), 0, math.MaxInt64))
+	}
 	if f.Continued != nil {
 		for _, jobs := range f.Continued.Jobs {
 			for _, job := range jobs {

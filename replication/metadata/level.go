@@ -21,7 +21,8 @@ type Feature struct {
 
 // FeatureEndedJobs makes every single record replace the jobs with its schedule ID, spares those
 // that are running, and keeps cancelled and replaced jobs out of replays. It adds the commands
-// "keep row" and "complete jobs" to the staging log, and share.Span.SparedBelow.
+// "keep row", "complete jobs" and "mark" to the staging log, the RPC that reads a trail, and
+// share.Span.SparedBelow.
 var FeatureEndedJobs = Feature{7, "ending jobs for all share groups"}
 
 // FeatureInheritingEdits lets an edited recurring record store the partition of its series, and the

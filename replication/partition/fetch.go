@@ -31,8 +31,6 @@ type FetchRead struct {
 	// ExtentBytesMin is the size from which the batches may be returned as an Extent, to be read
 	// later. 0 disables extents.
 	ExtentBytesMin int
-	// IsConsumer means that a plain consumer reads, which is done with the records below From.
-	IsConsumer bool
 	// Reader says who reads, for the cache of remote storage.
 	Reader tier.Reader
 }
@@ -127,9 +125,6 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	if r.From < state.LogStart || r.From > p.log.End() {
 		return dst, state, fmt.Errorf("%w: %d is not within %d to %d of partition %s",
 			log.ErrOffsetOutOfRange, r.From, state.LogStart, p.log.End(), p.Name())
-	}
-	if r.IsConsumer && int64(r.From) > p.consumedTo.Load() {
-		p.consumedTo.Store(int64(r.From)) // A lower value that wins a race only keeps more IDs.
 	}
 	// Check the leadership again after the read, because a deposed leader rebuilds its index of
 	// aborted transactions.

@@ -63,9 +63,7 @@ func (p *Partition) findJobs(ids []string, hashes []uint64, pending []string, n 
 	for _, id := range pending {
 		add(id)
 	}
-	if len(n.Cancelled) > 0 && s.HasForgottenJobs() {
-		n.Forgetful = append(n.Forgetful, here)
-	}
+	n.Marks = p.appendOwnMark(n.Marks, s)
 }
 
 // nextPosition returns a position after those of all staged records. There must be a staging log.
@@ -108,22 +106,41 @@ func (p *Partition) awaitCancellations(ctx context.Context, hashes []uint64, isR
 	return err
 }
 
-// planVoiding completes st.voiding after the lookups.
-func (p *Partition) planVoiding(st *appendState) {
+// lookUpJobs is lockAndLookUp and planVoiding. A reader of the trail waits for release.
+func (p *Partition) lookUpJobs(
+	ctx context.Context, b batch.Batch, st *appendState,
+) (release func(), err error) {
+	if !st.voiding.isOn {
+		return p.lockAndLookUp(ctx, b, st)
+	}
+	leave := p.trail.enter()
+	unlock, err := p.lockAndLookUp(ctx, b, st)
+	release = func() { unlock(); leave() }
+	if err == nil {
+		err = p.planVoiding(st)
+	}
+	if err != nil {
+		release()
+		return func() {}, err
+	}
+	return release, nil
+}
+
+// planVoiding completes st.voiding after the lookups, and prepares the trail for the batch.
+func (p *Partition) planVoiding(st *appendState) error {
 	v, n := &st.voiding, &st.scheduleIDs
 	if !v.isOn || st.txnStaged || len(n.Cancelled) == 0 && !st.cfg.ReplacesJobs {
-		return
+		return nil
 	}
 	s := p.scheduleWithQueues()
-	if s != nil && len(n.Unmatched) > 0 && s.HasForgottenJobs() {
-		n.Forgetful = append(n.Forgetful,
-			staging.SupersededRef{Partition: p.index, Before: p.nextPosition()})
-	}
-	n.AssumeForgottenJobs()
 	v.here, v.elsewhere = s != nil, len(n.Jobs) > 0
 	if v.here || v.elsewhere {
 		n.SupersedeJobs()
 	}
+	if v.here {
+		n.Marks = p.appendOwnMark(n.Marks, s)
+	}
+	return p.storeMarks(n.Marks)
 }
 
 // findVoids returns staging.Plan.FindVoids. The result of mayHaveJob holds only under mu.
@@ -162,16 +179,13 @@ func (c *jobCheck) mayHaveJob(hash uint64) bool {
 	return false
 }
 
-// mayCancelForgotten reports whether a propagated command is for a job whose ID the partition has
-// forgotten. The cancellation of a pending record is not, and so stays free of rows.
-func (c *jobCheck) mayCancelForgotten(command *staging.Command, hash uint64) bool {
-	if command.Op != staging.OpCancelJobs || !c.s.HasForgottenJobs() {
-		return false
+// mayHaveMissedMark reports whether the partition may have forgotten jobs since the lookup for a
+// propagated command. The trail of its batch does not cover those.
+func (p *Partition) mayHaveMissedMark(s *timer.Schedule, lookup entry.Position) bool {
+	if lookup.Epoch != p.LeaderEpoch() {
+		lookup.Offset = 0
 	}
-	isPending := false
-	err := c.s.EachPendingID([]string{string(command.ID)}, []uint64{hash},
-		func(int) { isPending = true })
-	return err != nil || !isPending
+	return s.HasMarkedSince(lookup.Offset)
 }
 
 // holdsLocked reports whether the batch may still be appended.

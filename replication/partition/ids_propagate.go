@@ -355,7 +355,7 @@ func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offs
 	// Older versions stored some IDs in JSON quotes. ForQuotedIDs adds commands for that form.
 	for part := range slices.Chunk(s.schedule.ForQuotedIDs(commands), propagatedBatchMax) {
 		err = withJobCheck(s.schedule, func(check *jobCheck) error {
-			kept, info := neededCommands(part, check)
+			kept, info := p.neededCommands(part, check)
 			b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), kept)
 			end, err = sink{p}.append(progress.Staging, b, check.holdsLocked, func(_, at batch.Offset) {
 				s.schedule.ExpectPropagation(at, kept)
@@ -372,14 +372,14 @@ func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offs
 
 // neededCommands leaves out the cutoffs that can void no job. Most are for a record that is still
 // pending, and which the other command removes.
-func neededCommands(
+func (p *Partition) neededCommands(
 	all []staging.Command, check *jobCheck,
 ) (kept []staging.Command, info staging.Info) {
 	kept, info.IDHashes = make([]staging.Command, 0, len(all)), make([]uint64, 0, len(all))
 	for _, c := range all {
 		hash := staging.HashID(c.ID)
 		if c.Op.VoidsByID() {
-			if !check.mayHaveJob(hash) && !check.mayCancelForgotten(&c, hash) {
+			if !check.mayHaveJob(hash) && !p.mayHaveMissedMark(check.s, c.Key.Position) {
 				continue
 			}
 			info.Voids = staging.VoidsHere

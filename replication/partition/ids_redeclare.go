@@ -30,11 +30,10 @@ const declareWaitMax = 10 * time.Second
 func (p *Partition) lockIDs(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (release func(), err error) {
-	unlock, err := p.lockAndLookUp(ctx, b, st)
+	unlock, err := p.lookUpJobs(ctx, b, st)
 	if err != nil {
 		return unlock, err
 	}
-	p.planVoiding(st)
 	ids := st.scheduleIDs.DeclaredIDs()
 	if len(ids) == 0 || st.txnStaged {
 		// The declarations of a transaction take effect at its commit.

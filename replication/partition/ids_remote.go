@@ -129,7 +129,7 @@ func (st *appendState) mergeLookupResults(all []*recordid.LookupResult) {
 	for _, f := range all {
 		n.Superseded = mergeRefs(n.Superseded, ids, f.Superseded)
 		n.InTxn, n.Jobs = mergeRefs(n.InTxn, ids, f.InTxn), mergeRefs(n.Jobs, ids, f.Jobs)
-		n.Forgetful = append(n.Forgetful, f.Forgetful...)
+		n.Marks = append(n.Marks, f.Marks...)
 		for i, partition := range f.Recurring {
 			if uint(i) < uint(len(ids)) {
 				n.AddRecurring(ids[i], partition)
@@ -256,7 +256,7 @@ func (st *appendState) lookupResult() *recordid.LookupResult {
 		f.Duplicates = st.messageIDs.Remote()
 	}
 	f.Superseded, f.InTxn, f.Jobs = byIndex(n.Superseded, n), byIndex(n.InTxn, n), byIndex(n.Jobs, n)
-	f.Recurring, f.Forgetful = byIndex(n.Recurring, n), n.Forgetful
+	f.Recurring, f.Marks = byIndex(n.Recurring, n), n.Marks
 	return f
 }
 

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,11 +134,10 @@ func (p *Partition) appendCancellation(
 	if err == nil && !isLocal {
 		unlock, err = p.lockIDs(ctx, header, st)
 	} else if err == nil {
-		err = p.findUnmatched(st)
-		p.planVoiding(st)
+		err = cmp.Or(p.findUnmatched(st), p.planVoiding(st))
 	}
 	defer unlock()
-	mayHaveJob := st.voiding.elsewhere ||
+	mayHaveJob := st.voiding.elsewhere || st.hasForgottenJobs() ||
 		st.voiding.here && p.Schedule().MayHaveJob(staging.HashIDString(id))
 	if err != nil || len(st.scheduleIDs.Unmatched) > 0 && !mayHaveJob {
 		return nil, 0, err
@@ -148,7 +148,9 @@ func (p *Partition) appendCancellation(
 	}
 	plan.Now, plan.QuotedIDs = clock.ToMs(p.node.Clock.Now()), s.schedule.HasQuotedIDs()
 	plan.FindSuperseded = recordid.RefsOf(st.scheduleIDs.Superseded)
+	plan.IsLocal = isLocal && st.cfg.RemembersJobs
 	err = withJobCheck(s.schedule, func(check *jobCheck) error {
+		check.isCautious = check.isCautious || plan.IsLocal // No trail has it.
 		plan.FindVoids = st.findVoids(check.mayHaveJob)
 		b, info, err := staging.OperatorCancellation(id, plan)
 		if err != nil {

@@ -12,8 +12,8 @@ import (
 // Queues connects the partitions of a node to its share groups, which open later.
 type Queues struct {
 	// FirstFloors and Floors list the partitions that need timer.Schedule.BeginFloor, at once and
-	// again. Tidying lists those that need TakeRisen.
-	FirstFloors, Floors, Tidying *Worklist
+	// again. Tidying lists those that need TakeRisen, and Recalls those that need BeginRecall.
+	FirstFloors, Floors, Tidying, Recalls *Worklist
 
 	// isExpected means that Attach will be called. Until then, any partition may have a queue.
 	isExpected bool
@@ -23,7 +23,8 @@ type Queues struct {
 // NewQueues returns the Queues of a node. isExpected means that the node will serve share groups.
 func NewQueues(isExpected bool) *Queues {
 	return &Queues{
-		FirstFloors: newWorklist(), Floors: newWorklist(), Tidying: newWorklist(), isExpected: isExpected,
+		FirstFloors: newWorklist(), Floors: newWorklist(), Tidying: newWorklist(),
+		Recalls: newWorklist(), isExpected: isExpected,
 	}
 }
 

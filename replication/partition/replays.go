@@ -9,28 +9,17 @@ import (
 // This file keeps what a reset or a later share group needs in order to leave out the jobs that
 // were cancelled or replaced. See "Resets and later groups" in timer/DESIGN.md.
 
-// A topic's partitions together remember the IDs of its last recentJobs records, and each at least
-// those of recentJobsMin, although all readers have passed them. A topic that nobody reads
-// remembers unreadFactor times as many. A new leader reads them again.
-const recentJobs, recentJobsMin, unreadFactor = 1 << 16, 1 << 12, 64
-
 // mayHaveQueues returns false if no share group can ever get a job that is delivered now.
 func (p *Partition) mayHaveQueues() bool {
 	return p.node.Queues.exist() || p.node.Queues.areServed() && p.config.Load().RemembersJobs
 }
 
-// Replays returns timer.Floor.Replays, for a topic with a number of partitions. It is nil below
-// metadata.FeatureEndedJobs.
-func (p *Partition) Replays(partitions int) *timer.Replays {
+// Replays returns timer.Floor.Replays. It is nil below metadata.FeatureEndedJobs.
+func (p *Partition) Replays() *timer.Replays {
 	if !p.config.Load().RemembersJobs {
 		return nil
 	}
-	start, recent := p.LogStart(), batch.Offset(max(recentJobs/partitions, recentJobsMin))
-	local, end := max(p.LocalStart(), start), p.HighWatermark()
-	return &timer.Replays{
-		LogStart: start, Recent: max(end-recent, local),
-		Unread: max(batch.Offset(p.consumedTo.Load()), end-unreadFactor*recent, local),
-	}
+	return &timer.Replays{LogStart: p.LogStart()}
 }
 
 // CompleteJobs notes that a share group has accepted the records from first to last. It returns

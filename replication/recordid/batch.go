@@ -20,9 +20,8 @@ type Batch struct {
 	// Jobs maps an ID that the batch cancels or replaces to the other partitions in which a share
 	// group may have a job with it, now or when the propagation arrives.
 	Jobs map[string][]staging.SupersededRef
-	// Forgetful has the partitions without a queue that have forgotten the IDs of older deliveries.
-	// Only a batch with a cancellation asks for them.
-	Forgetful []staging.SupersededRef
+	// Marks has those of the partitions that have forgotten the IDs of older jobs.
+	Marks []staging.Mark
 	// InTxn has the IDs that the batch's transaction has used before, each with the other partitions
 	// in which it was used.
 	InTxn     map[string][]staging.SupersededRef
@@ -33,20 +32,6 @@ type Batch struct {
 	Running      map[string]staging.Running
 	// Recurring maps a scheduled ID to the partition in which a recurring record is pending with it.
 	Recurring map[string]int32
-}
-
-// AssumeForgottenJobs lets each cancellation that has matched nothing reach the Forgetful
-// partitions, because their first queue may find a job with its ID.
-func (n *Batch) AssumeForgottenJobs() {
-	if len(n.Forgetful) == 0 {
-		return
-	}
-	if n.Jobs == nil {
-		n.Jobs = make(map[string][]staging.SupersededRef, len(n.Unmatched))
-	}
-	for _, id := range n.Unmatched {
-		n.Jobs[id] = slices.Concat(n.Jobs[id], n.Forgetful) // SupersedeJobs sorts and compacts them.
-	}
 }
 
 // All returns the scheduled IDs followed by the cancelled IDs.

@@ -86,8 +86,8 @@ type LookupResult struct {
 	Continued *Continued `json:"Continued,omitempty"`
 	// Jobs is Batch.Jobs.
 	Jobs map[int][]staging.SupersededRef `json:"Jobs,omitempty"`
-	// Forgetful is Batch.Forgetful.
-	Forgetful []staging.SupersededRef `json:"Forgetful,omitempty"`
+	// Marks is Batch.Marks.
+	Marks []staging.Mark `json:"Marks,omitempty"`
 	// Recurring has the partition of each superseded record that recurs.
 	Recurring map[int]int32 `json:"Recurring,omitempty"`
 }
@@ -95,7 +95,7 @@ type LookupResult struct {
 // IsEmpty reports whether the lookup has found nothing.
 func (r *LookupResult) IsEmpty() bool {
 	return len(r.Superseded)+len(r.InTxn)+len(r.Duplicates)+len(r.Offline)+len(r.Jobs) == 0 &&
-		len(r.Forgetful) == 0 && r.Continued == nil
+		len(r.Marks) == 0 && r.Continued == nil
 }
 
 // IDs is a list of IDs in an RPC. It has its own encoding, because an ID may contain bytes that a

@@ -1,7 +1,7 @@
 // Package jobfloor knows for which schedule IDs a partition may still have a job, so that the
 // cancellations of all other IDs store no cutoff. A job is a delivered record that a share group
 // has not finished. The floor is the lowest offset of the partition log that any group needs, or
-// that a reset or a later group may need: see [Replays].
+// else the partition's mark, below which a reset or a later group needs a [Recall].
 //
 // A leader's [Tracker] has Bloom filters of the IDs delivered from some offset on. While the floor
 // is below that offset, the tracker is blind, and every ID counts as a job. It thus never denies a

@@ -36,10 +36,12 @@ type Floor struct {
 // Replays says which jobs a reset or a later group may run although no group needs them now.
 type Replays struct {
 	LogStart Offset
-	// Recent lowers the floor, as long as the budget allows. So does Unread in a partition without
-	// groups, whose records wait for their first queue until a plain consumer has passed them.
-	Recent, Unread Offset
+	// MarkedTo is the end of the partition's last durable mark. The floor does not pass it.
+	MarkedTo Offset
 }
+
+// from returns the first offset whose job must get its cutoffs at once.
+func (r *Replays) from() Offset { return max(r.LogStart, r.MarkedTo) }
 
 // Moment relates the two logs and the clock. A record that a batch below Staging has voided was
 // delivered below PartitionLog, and so was a record that was redriven before the time At.
@@ -76,9 +78,11 @@ type Tracker struct {
 		// groupsFloor is the floor without the replays.
 		groupsFloor Offset
 		replays     *Replays
-		// shedTo is the offset below which the replays were given up for lack of memory.
-		shedTo  Offset
-		isKnown bool // the coordinators have responded in this term
+		markedAt    Offset // the end of the staging log when replays got its mark
+		// The floor has not passed these offsets since the last complete recall began, and since the
+		// last one began. Either may be None.
+		recalledFrom, recallingFrom Offset
+		isKnown                     bool // the coordinators have responded in this term
 		// claims has the lowest offset given to Claim since claimsAt, and in the period before.
 		claims   [2]Offset
 		claimsAt time.Duration
@@ -115,7 +119,7 @@ func (t *Tracker) Forget() {
 	j.Lock()
 	defer j.Unlock()
 	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{None, None}
-	j.groupsFloor, j.replays, j.shedTo = 0, nil, 0
+	j.groupsFloor, j.replays, j.markedAt, j.recalledFrom, j.recallingFrom = 0, nil, 0, None, None
 	j.older, j.newer, j.coveredFrom, j.coveredTo, j.overflowedAt = nil, nil, 0, 0, 0
 	j.mark, j.settled, j.isKnown, j.hasUnpinned = Moment{}, Moment{}, false, false
 	j.wasAsked, j.rebuilding, j.retryIn = false, 0, 0
@@ -241,15 +245,6 @@ func (t *Tracker) HasFloor() bool {
 	return t.mu.floor != None
 }
 
-// HasForgotten reports whether no share group reads the partition, and its log has records below
-// the floor.
-func (t *Tracker) HasForgotten() bool {
-	j := &t.mu
-	j.Lock()
-	defer j.Unlock()
-	return j.replays != nil && j.groupsFloor == None && j.floor > j.replays.LogStart
-}
-
 // Passed has the last Floor's fields for the rows, and a moment that the floor has passed.
 type Passed struct {
 	Settled     Moment
@@ -304,8 +299,8 @@ func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isId
 	if j.term != term || !j.isLeader {
 		return true // A new leader asks for itself.
 	}
-	j.groupsFloor, j.pinMs, j.replays = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs, f.Replays
-	t.setFloorLocked(f)
+	j.groupsFloor, j.pinMs = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs
+	t.setFloorLocked(f.Replays, now)
 	j.isKnown, j.hasUnpinned, j.retryIn = true, f.HasUnpinned, max(j.retryIn-1, 0)
 	hasPassedMark := j.floor >= j.mark.PartitionLog && now.Staging >= j.mark.StagingEnd
 	// A rebuild counts on finding all its IDs in the filters when it ends.
@@ -329,25 +324,18 @@ func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isId
 		(j.settled.Staging >= now.Staging || f.HasUnpinned)
 }
 
-// growth is the factor by which a filter grows at once.
-const growth = 4
-
-// setFloorLocked lowers the groups' floor for the replays. Their IDs go before the filters can
-// exceed the budget, because a blind tracker makes each ID write to every partition.
-func (t *Tracker) setFloorLocked(f Floor) {
+// setFloorLocked lowers the groups' floor for the replays, which may be nil.
+func (t *Tracker) setFloorLocked(r *Replays, now Moment) {
 	j := &t.mu
-	j.floor = j.groupsFloor
-	if f.Replays == nil {
+	if r != nil && (j.replays == nil || j.replays.MarkedTo != r.MarkedTo) {
+		j.markedAt = now.StagingEnd
+	}
+	j.floor, j.replays = j.groupsFloor, r
+	if r == nil {
 		return
 	}
-	wanted := f.Replays.Recent
-	if f.Offset == None {
-		wanted = min(wanted, f.Replays.Unread)
-	}
-	if growth*t.bytesLocked() > t.budget.Limit() {
-		j.shedTo = max(j.shedTo, min(j.floor, j.coveredTo))
-	}
-	j.floor = min(j.floor, max(wanted, j.shedTo, j.overflowedAt))
+	j.floor = min(j.floor, r.from())
+	j.recalledFrom, j.recallingFrom = max(j.recalledFrom, j.floor), max(j.recallingFrom, j.floor)
 	if j.rebuilding != 0 && j.floor > j.restartAt {
 		j.rebuilding = 0 // A new one has less than half as much to read.
 	}

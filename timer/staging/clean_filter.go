@@ -8,13 +8,14 @@ import (
 )
 
 // This file filters batches for the cleaning of the staging log. A stub is an empty record that
-// keeps only an offset and a message ID. A batch with both scheduled and unscheduled records is
-// split into a staged part for the staging log and a plain part for the partition log. A record
-// state is a checkpoint of a pending record that replaces the commands about it.
+// keeps only an offset, a message ID and an ID of the trail. A batch with both scheduled and
+// unscheduled records is split into a staged part for the staging log and a plain part for the
+// partition log. A record state is a checkpoint of a pending record that replaces the commands
+// about it.
 
 // CleanFilter selects the data that survives a cleaning of the staging log: pending records,
-// unexpired message IDs and history, batches of open transactions, and each producer's last batch,
-// even if it becomes empty.
+// unexpired message IDs and history, the trail, batches of open transactions, and each producer's
+// last batch, even if it becomes empty.
 type CleanFilter struct {
 	Pending   *roaring64.Bitmap // staging offsets of the pending records
 	Producers map[batch.ProducerID]compaction.LastRecord
@@ -25,6 +26,13 @@ type CleanFilter struct {
 	// OpenFrom is the first offset of any open transaction. Transactional batches are kept from there
 	// on.
 	OpenFrom Offset
+	// If HasTrail is set, the marks and the IDs that end jobs are kept from the offset TrailFrom on.
+	HasTrail  bool
+	TrailFrom Offset
+}
+
+func (f *CleanFilter) isInTrail(b batch.Batch) bool {
+	return f.HasTrail && b.BaseOffset() >= f.TrailFrom
 }
 
 // Remainder describes the part of a batch that a CleanFilter kept.
@@ -32,8 +40,8 @@ type Remainder struct {
 	Records int  // pending records kept
 	Other   bool // other needed data was kept
 	Changed bool // the batch was modified or dropped
-	// IsArchive is set if the batch is an archive of history, and was kept.
-	IsArchive bool
+	// Archived is the number of bytes that were kept for history or for the trail.
+	Archived int
 }
 
 // Append appends the needed part of b to dst. It has no other side effects.
@@ -54,8 +62,8 @@ func (f *CleanFilter) Append(
 		}
 	case batch.KindSettlement, batch.KindCommand:
 		// These batches have been applied, and the record states preserve their effect.
-		if IsArchive(b) && b.MaxTimestamp() >= f.ArchivesFrom {
-			dst, left.Other, left.IsArchive = append(dst, b...), true, true
+		if IsArchive(b) && b.MaxTimestamp() >= f.ArchivesFrom || HasMarks(b) && f.isInTrail(b) {
+			dst, left.Other, left.Archived = append(dst, b...), true, len(b)
 		}
 	default:
 		err = UnknownKind(b)
@@ -99,17 +107,28 @@ func (f *CleanFilter) appendStaged(dst []byte, b batch.Batch, all bool) ([]byte,
 		if !ok {
 			break
 		}
-		switch {
-		case f.Pending.Contains(uint64(e.Offset)):
-			dst = append(dst, b[e.At:e.At+e.Length]...)
+		raw, before := b[e.At:e.At+e.Length], len(dst)
+		if f.Pending.Contains(uint64(e.Offset)) {
+			dst = append(dst, raw...)
 			left.Records++
-		case all, d.hasMessageID() && d.Appended > f.IDsAfter:
-			if dst, err = appendStub(dst, b[e.At:e.At+e.Length], &d); err != nil {
+			count++
+			continue
+		}
+		kept, keepsMessageID := noOptions, all || d.hasMessageID() && d.Appended > f.IDsAfter
+		if f.isInTrail(b) {
+			if kept, err = d.endsJobs(); err != nil {
 				return dst, left, err
 			}
-			left.Other = true
-		default:
+		}
+		if kept.isNone() && !keepsMessageID {
 			continue
+		}
+		if dst, err = appendStub(dst, raw, &d, kept, keepsMessageID); err != nil {
+			return dst, left, err
+		}
+		left.Other = true
+		if !keepsMessageID {
+			left.Archived += len(dst) - before
 		}
 		count++
 	}
@@ -120,8 +139,11 @@ func (f *CleanFilter) appendStaged(dst []byte, b batch.Batch, all bool) ([]byte,
 	return dst, left, nil
 }
 
-// appendStub appends the stub of a record that is no longer pending. See stubOf.
-func appendStub(dst, raw []byte, d *Decision) ([]byte, error) {
+// appendStub appends the stub of a record that is no longer pending: an empty ActionDrop record
+// with its append time and some options.
+func appendStub(
+	dst, raw []byte, d *Decision, kept ScheduleOptions, keepsMessageID bool,
+) ([]byte, error) {
 	if d.Action == ActionDrop {
 		return append(dst, raw...), nil // The record is already dropped, for example by an earlier pass.
 	}
@@ -129,24 +151,32 @@ func appendStub(dst, raw []byte, d *Decision) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	bare, id, err := stubOf(rec, d)
+	bare, stub, err := stubWith(rec, d, kept, keepsMessageID)
 	if err != nil {
 		return dst, err
 	}
-	return appendStaged(dst, bare, &id), nil
+	return appendStaged(dst, bare, &stub), nil
 }
 
 // stubOf returns an empty ActionDrop record that preserves the message ID and append time of rec.
 func stubOf(rec batch.Record, d *Decision) (bare batch.Record, id Decision, err error) {
+	return stubWith(rec, d, noOptions, true)
+}
+
+func stubWith(
+	rec batch.Record, d *Decision, kept ScheduleOptions, keepsMessageID bool,
+) (bare batch.Record, stub Decision, err error) {
 	options, err := d.Options()
 	if err != nil {
-		return bare, id, err
+		return bare, stub, err
 	}
-	kept := noOptions
-	kept.MessageID = options.MessageID
-	id = Decision{
+	if keepsMessageID {
+		kept.MessageID = options.MessageID
+	}
+	stub = Decision{
 		Action: ActionDrop, Codec: d.Codec, Appended: d.Appended, Due: d.Appended, Timestamp: d.Timestamp,
 	}
 	bare = batch.Record{TimestampDelta: rec.TimestampDelta, OffsetDelta: rec.OffsetDelta}
-	return bare, id, id.setOptions(kept)
+	err = stub.setOptions(kept)
+	return bare, stub, err
 }

@@ -69,8 +69,10 @@ const (
 	OpKeepRow Op = 17
 	// OpCompleteJobs notes offsets that a share group has accepted. See CompleteJobs.
 	OpCompleteJobs Op = 18
+	// OpMark is a part of the trail, and changes no row. See BuildMarks.
+	OpMark Op = 19
 
-	opLast = OpCompleteJobs
+	opLast = OpMark
 )
 
 // ChangesRow reports whether the operation changes the row of a schedule ID, and no pending record.
@@ -130,6 +132,8 @@ func (op Op) String() string {
 		return "keep row"
 	case OpCompleteJobs:
 		return "complete jobs"
+	case OpMark:
+		return "mark"
 	default:
 		return fmt.Sprintf("Verb(%d)", uint8(op))
 	}
@@ -159,6 +163,10 @@ const (
 
 // BuildCommands returns a command batch, stamped with the time now.
 func BuildCommands(now UnixMs, commands []Command) batch.Batch {
+	return sealValue(batch.KindCommand, now, encodeCommands(commands))
+}
+
+func encodeCommands(commands []Command) []byte {
 	value := make([]byte, 0, 16+48*len(commands))
 	value = append(value, commandsVersion)
 	value = binary.AppendUvarint(value, uint64(len(commands)))
@@ -175,7 +183,7 @@ func BuildCommands(now UnixMs, commands []Command) batch.Batch {
 			value = binary.AppendVarint(value, int64(c.Due))
 		}
 	}
-	return sealValue(batch.KindCommand, now, value)
+	return value
 }
 
 // ReadCommands decodes a command batch whose CRC was checked. A batch that cleaning has emptied

@@ -16,6 +16,8 @@ import (
 
 // Plan holds the time, topic configuration and lookups that Stage needs.
 type Plan struct {
+	// IsLocal means that an OperatorCancellation must not reach the topic's other partitions.
+	IsLocal      bool
 	Now          UnixMs        // the leader's append time
 	MaxDelay     time.Duration // the topic's limit on due minus Now; 0 means no limit
 	InflateLimit int           // maximum decompressed size of the records

@@ -46,13 +46,16 @@ func (opts *ScheduleOptions) Cutoff(before entry.Position) Command {
 
 // OperatorCancellation returns a staged batch with which an operator cancels a schedule ID. Its one
 // record lacks FlagControl, because no producer has sent it. Of p, it uses Now, QuotedIDs,
-// FindSuperseded and FindVoids.
+// IsLocal, FindSuperseded and FindVoids.
 func OperatorCancellation(id string, p Plan) (batch.Batch, Info, error) {
 	options := optionsFrom(&batch.Control{Cancel: []byte(id)}, p.FindSuperseded)
 	options.findVoids(p.FindVoids)
 	d := Decision{Action: ActionCancel, Appended: p.Now, Due: p.Now, Timestamp: p.Now}
 	if p.QuotedIDs {
 		d.Flags |= FlagQuotedIDs
+	}
+	if p.IsLocal {
+		d.Flags |= flagLocal
 	}
 	if err := d.setOptions(options); err != nil {
 		return nil, Info{}, err

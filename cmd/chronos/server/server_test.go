@@ -24,8 +24,9 @@ func start(t *testing.T, o server.Options) (*server.Server, *kgo.Client) {
 	if err := errors.Join(kafkaErr, webErr); err != nil {
 		t.Fatal(err)
 	}
+	isDev := o.Config.Dev
 	o.Config, o.KafkaListener, o.HTTPListener = config.Default(), kafka, web
-	o.Config.DataDir, o.Config.JournalBytes = t.TempDir(), 16<<20
+	o.Config.DataDir, o.Config.JournalBytes, o.Config.Dev = t.TempDir(), 16<<20, isDev
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel() // The server must outlive the context of Start.
 	s, err := server.Start(ctx, o)

@@ -1,0 +1,200 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// This file stores the marks of a partition's trail, and lets the topic's partitions read it. See
+// "Forgotten jobs" in timer/DESIGN.md.
+
+// lookupPoll is the pause between two checks for the end of the earlier lookups.
+const lookupPoll = 5 * time.Millisecond
+
+// trail is what a leader knows about the end of its trail.
+type trail struct {
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		// marks has the last mark of each partition of the topic that was appended in an epoch.
+		epoch batch.LeaderEpoch
+		marks map[int32]staging.Mark
+		// lookups counts the batches between their lookup and their append, by the round in which they
+		// began. Each reader of the trail starts a round.
+		lookups map[int]int
+		round   int
+	}
+}
+
+// enter registers a batch before its lookup. The caller calls leave after the append.
+func (t *trail) enter() (leave func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.mu.lookups == nil {
+		t.mu.lookups = map[int]int{}
+	}
+	round := t.mu.round
+	t.mu.lookups[round]++
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.mu.lookups[round]--
+		if t.mu.lookups[round] == 0 {
+			delete(t.mu.lookups, round)
+		}
+	}
+}
+
+// endRound returns a function that reports whether all batches that have entered so far have left.
+func (t *trail) endRound() (haveLeft func() bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last := t.mu.round
+	t.mu.round++
+	return func() bool {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		for round := range t.mu.lookups {
+			if round <= last {
+				return false
+			}
+		}
+		return true
+	}
+}
+
+// missing returns the marks that are ahead of those that were appended in an epoch.
+func (t *trail) missing(epoch batch.LeaderEpoch, marks []staging.Mark) (missing []staging.Mark) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, m := range marks {
+		last := t.mu.marks[m.Partition]
+		hasMoved := m.Before.Compare(last.Before) > 0 || m.End > last.End || m.LogStart > last.LogStart
+		if t.mu.epoch != epoch || hasMoved {
+			missing = append(missing, m)
+		}
+	}
+	return missing
+}
+
+func (t *trail) add(epoch batch.LeaderEpoch, marks []staging.Mark) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.mu.marks == nil || t.mu.epoch != epoch {
+		t.mu.epoch, t.mu.marks = epoch, map[int32]staging.Mark{}
+	}
+	for _, m := range marks {
+		t.mu.marks[m.Partition] = m
+	}
+}
+
+// appendOwnMark adds the partition's mark to a list, if it has one. It must follow the questions
+// for jobs, so that it covers each one that they have denied.
+func (p *Partition) appendOwnMark(marks []staging.Mark, s *timer.Schedule) []staging.Mark {
+	m := s.Mark()
+	if m.End == 0 {
+		return marks
+	}
+	m.Partition, m.LogStart = p.index, p.LogStart()
+	return append(marks, m)
+}
+
+// storeMarks makes the marks that a batch's lookup has found precede it in the staging log.
+func (p *Partition) storeMarks(marks []staging.Mark) error {
+	if len(marks) == 0 {
+		return nil
+	}
+	epoch := p.LeaderEpoch()
+	if marks = p.trail.missing(epoch, marks); len(marks) == 0 {
+		return nil
+	}
+	if _, err := p.ensureStaging(); err != nil {
+		return err
+	}
+	b := staging.BuildMarks(clock.ToMs(p.node.Clock.Now()), staging.Mark{}, marks)
+	_, err := sink{p}.Command(b)
+	if err == nil {
+		p.trail.add(epoch, marks)
+	}
+	return err
+}
+
+// ForgetOldJobs stores a mark, if the floor should pass more of the jobs that no share group needs.
+// It does not wait for the commit. partitions counts those of the topic.
+func (p *Partition) ForgetOldJobs(partitions int) error {
+	s := p.Schedule()
+	if s == nil || p.IsStagingEmpty() {
+		return nil
+	}
+	m := staging.Mark{Partition: p.index, LogStart: p.LogStart()}
+	m.End = s.NextMark(p.LocalStart(), p.HighWatermark(), partitions)
+	if m.End == 0 {
+		return nil
+	}
+	if err := p.checkRoom(recordsRefusedFrom); err != nil {
+		return err
+	}
+	m.Before = p.nextPosition()
+	_, err := p.appendBookkeeping(
+		staging.BuildMarks(clock.ToMs(p.node.Clock.Now()), m, []staging.Mark{m}))
+	return err
+}
+
+// WantRecall asks for the cutoffs of the forgotten jobs from an offset on. It does not block.
+func (p *Partition) WantRecall(from batch.Offset) {
+	p.Schedule().LowerFloor(from)
+	p.node.Queues.Recalls.Add(p)
+}
+
+// TrailEnd returns a committed staging offset after every batch whose lookup has begun. The caller
+// must then confirm the leadership.
+func (p *Partition) TrailEnd(ctx context.Context) (batch.Offset, error) {
+	for haveLeft := p.trail.endRound(); !haveLeft(); {
+		if !task.Sleep(p.node.Clock, lookupPoll, ctx.Done()) {
+			return 0, ctx.Err()
+		}
+	}
+	s := p.staging.Load()
+	if s == nil {
+		return 0, nil
+	}
+	end := s.log.End()
+	return end, p.awaitTrail(ctx, end)
+}
+
+func (p *Partition) awaitTrail(ctx context.Context, end batch.Offset) error {
+	if int64(end) <= p.hw[progress.Staging].Load() {
+		return nil
+	}
+	isCommitted, err := p.awaitStaging(p.staging.Load(), end, ctx.Done())
+	if !isCommitted {
+		return cmp.Or(err, p.interruptedError(ctx))
+	}
+	return err
+}
+
+// ReadTrail returns a page that ends at or below a result of TrailEnd.
+func (p *Partition) ReadTrail(ctx context.Context, q timer.TrailQuery) (timer.TrailPage, error) {
+	s := p.Schedule()
+	if s == nil {
+		return timer.TrailPage{Next: q.To}, nil
+	}
+	if err := p.awaitTrail(ctx, q.To); err != nil {
+		return timer.TrailPage{}, err
+	}
+	return s.ReadTrail(q)
+}
+
+// hasForgottenJobs reports whether a batch's lookup has met a partition with such jobs.
+func (st *appendState) hasForgottenJobs() bool {
+	return slices.ContainsFunc(st.scheduleIDs.Marks, staging.Mark.HasJobs)
+}
