@@ -132,3 +132,19 @@ func TestAMovePastTheExpiryIsRefused(t *testing.T) {
 	p.advance(2*time.Hour - time.Millisecond)
 	p.wantRuns(1)
 }
+
+// The old record is still in its index when the move arrives, but its edit is accepted.
+func TestAMoveIsNotLostToAnEdit(t *testing.T) {
+	for index := range int32(2) {
+		n := startWide(t, 2)
+		n.sendAcked(0, "old", everyMinute, scheduleID)
+		old := n.job()
+		n.sendTo(index, "new", everyMinute, scheduleID)
+		due := old.Due.Add(time.Hour)
+		result := n.execute(pending.Move, old, due)
+		n.idle()
+		if result.Done != (n.job().Due == due) {
+			t.Errorf("partition %d: the move reports %+v, and the record is %+v", index, result, n.job())
+		}
+	}
+}

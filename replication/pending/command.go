@@ -99,7 +99,11 @@ func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 		if err != nil || !needed {
 			return Result{Done: err == nil}, err
 		}
-		outcomes, err := part.Command(ctx, []staging.Command{c})
+		apply := part.Command
+		if c.Op == staging.OpMove && r.Recurs() && r.ID != "" {
+			apply = part.MoveRun
+		}
+		outcomes, err := apply(ctx, []staging.Command{c})
 		switch {
 		case err != nil:
 			return Result{}, err
