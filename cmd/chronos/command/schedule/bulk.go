@@ -44,8 +44,9 @@ type bulkTotals struct {
 	Reason     string       `json:"reason,omitempty"`
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 
-	Jobs *httpapi.CancelledJobs `json:"jobs,omitempty"`
-	Note string                 `json:"note,omitempty"`
+	Jobs          *httpapi.CancelledJobs `json:"jobs,omitempty"`
+	JobsUncounted string                 `json:"jobs_uncounted,omitempty"`
+	Note          string                 `json:"note,omitempty"`
 
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -58,7 +59,7 @@ func (s *bulkTotals) add(a httpapi.BulkResponse) {
 	s.Refused, s.Reason = s.Refused+a.Refused, cmp.Or(s.Reason, a.Reason)
 	s.Note = a.Note
 	s.Warnings = union(s.Warnings, a.Warnings)
-	s.DueMs, s.Jobs = a.DueMs, a.Jobs // Only the last page has jobs.
+	s.DueMs, s.Jobs, s.JobsUncounted = a.DueMs, a.Jobs, a.JobsUncounted // Only the last page has jobs.
 }
 
 // applyBulk applies an operation to a selection and prints the totals.
@@ -104,6 +105,9 @@ func (s *scheduleCommand) applyBulk(
 		text += fmt.Sprintf("; %d were no longer pending", m.sum.NotPending)
 	}
 	text += output.NoteLine(m.sum.Note)
+	if why := m.sum.JobsUncounted; why != "" {
+		text += "\njobs in share groups: all cancelled, but not counted (" + output.Graphic(why) + ")"
+	}
 	err = p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs))
 	if err == nil && m.sum.Refused > 0 {
 		err = errors.New(refusalText("refused", m.sum.Refused, m.sum.Reason))

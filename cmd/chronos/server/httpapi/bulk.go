@@ -35,8 +35,10 @@ type BulkResponse struct {
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 	NextCursor string       `json:"next_cursor,omitempty"` // continues with the same filter
 
-	Jobs *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
-	Note string         `json:"note,omitempty"` // why a move to now by ID has matched nothing
+	// Jobs is absent if there are none, or if JobsUncounted says why their number is unknown.
+	Jobs          *CancelledJobs `json:"jobs,omitempty"`
+	JobsUncounted string         `json:"jobs_uncounted,omitempty"`
+	Note          string         `json:"note,omitempty"` // why a move to now by ID has matched nothing
 
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -100,9 +102,12 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	}
 	bulk := bulkCommand{call: c, op: op, due: due}
 	var jobs *CancelledJobs
-	if op == pending.Cancel && next == "" && reachesJobs(&f) {
+	switch {
+	case op == pending.Cancel && next == "" && reachesJobs(&f):
 		jobs, err = bulk.cancelWithJobs(&f, records)
-	} else {
+	case op == pending.Move && f.ID != "" && len(records) == 1:
+		err = bulk.moveByID(f, records[0])
+	default:
 		err = bulk.run(records)
 	}
 	response := bulk.counts.BulkResponse
@@ -208,6 +213,27 @@ func (m *bulkCommand) run(records []pending.Record) error {
 		})
 	}
 	return group.Wait()
+}
+
+// moveByID moves the record that f has found, or the one that has replaced it meanwhile. It never
+// goes on to a later run of the same record.
+func (m *bulkCommand) moveByID(f pending.Filter, r pending.Record) error {
+	for range lookupsMax {
+		m.counts.NotPending = 0
+		if err := m.run([]pending.Record{r}); err != nil || m.counts.NotPending == 0 {
+			return err
+		}
+		page, err := m.call.Schedules.ListPending(m.call.ctx, f)
+		i := slices.IndexFunc(page.Records, func(other pending.Record) bool {
+			return other.Partition != r.Partition || other.Position.First() != r.Position.First()
+		})
+		if err != nil || i < 0 {
+			return err
+		}
+		r = page.Records[i]
+	}
+	return problemf(kindUnavailable, "nothing was moved, because the record with the ID %q keeps "+
+		"being replaced; retry the request", f.ID)
 }
 
 func (m *bulkCommand) execute(ctx context.Context, r *pending.Record) (pending.Result, error) {

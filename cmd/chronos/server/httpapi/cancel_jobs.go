@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/queues"
@@ -14,8 +15,8 @@ import (
 // groups.
 
 // countWaitMax bounds the counting and the tidying of jobs, on which the effect of a cancellation
-// does not depend. The count of a prefix reads all jobs, and gets more of the request's time.
-const countWaitMax, prefixCountWaitMax = 5 * time.Second, requestTimeout - 6*time.Second
+// does not depend. The count comes first, so it also delays that effect.
+const countWaitMax = 5 * time.Second
 
 // CancelledJobs counts the jobs in share groups that a cancellation by schedule ID reaches.
 type CancelledJobs struct {
@@ -58,13 +59,10 @@ func (m *bulkCommand) cancelWithJobs(
 ) (*CancelledJobs, error) {
 	c := m.call
 	// The jobs are counted first, because afterwards any fetch may drop them.
-	tidying, wait := jobCancellation(f), countWaitMax
-	if tidying.IsPrefix {
-		wait = prefixCountWaitMax
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, wait)
-	defer cancel()
+	tidying := jobCancellation(f)
+	ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
 	jobs, uncounted := c.countCancellable(ctx, f)
+	cancel() // Its error then tells whether the count has run out of time.
 	o := pending.IDCancellation{
 		Topic: f.Topic, Partition: max(f.Partition, 0), IsLocal: f.Partition >= 0, ID: tidying.ID,
 		IsPrefix: tidying.IsPrefix,
@@ -77,6 +75,15 @@ func (m *bulkCommand) cancelWithJobs(
 	}
 	if err != nil {
 		return nil, err
+	}
+	// The count of a prefix reads all jobs, so no retry may ever finish it. That of an ID fails only
+	// during an outage, and its callers take a success without jobs for an unknown ID.
+	if uncounted != nil && o.IsPrefix {
+		m.counts.JobsUncounted = queues.MissedText(uncounted)
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			m.counts.JobsUncounted = "reading them takes longer than " + countWaitMax.String()
+		}
+		return &CancelledJobs{}, nil
 	}
 	if uncounted != nil {
 		return nil, problemf(kindUnavailable, "the cancellation is stored and reaches all jobs, but "+

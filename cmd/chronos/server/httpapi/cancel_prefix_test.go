@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -35,5 +36,23 @@ func TestARecordThatArrivesDuringACancellationByPrefixEndsWithItsJobs(t *testing
 	x.mustSucceed("POST", "/v1/schedules/cancel", `{"topic":"orders","id_prefix":"id-"}`, &got)
 	if got.Matched != 3 || got.Done != 3 || !slices.Equal(s.cancelled, []string{"id-", "id-late"}) {
 		t.Errorf("the response is %+v, after cancellations of %q", got, s.cancelled)
+	}
+}
+
+// endlessCount has more jobs than a request can read.
+type endlessCount struct{ httpapi.Shares }
+
+func (endlessCount) CancelJobs(context.Context, queues.JobCancellation) ([]queues.GroupCancelled, error) {
+	return nil, context.DeadlineExceeded
+}
+
+func TestACancellationByPrefixSucceedsWithoutItsCount(t *testing.T) {
+	x := newNode(t, 2, false)
+	x.backends.Shares = endlessCount{x.backends.Shares}
+	x.api.Open(x.backends)
+	var got httpapi.BulkResponse
+	x.mustSucceed("POST", "/v1/schedules/cancel", `{"topic":"orders","id_prefix":"id-"}`, &got)
+	if got.Done != 2 || got.Jobs != nil || got.JobsUncounted == "" {
+		t.Errorf("the response is %+v", got)
 	}
 }

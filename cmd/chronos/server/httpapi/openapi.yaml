@@ -515,7 +515,7 @@ paths:
       description: >-
         A request with a schedule ID or its prefix, and without a key or due times, also cancels the
         unfinished and dead jobs of share groups, with its last page. If those cannot be counted, it
-        still cancels them, and fails with 503.
+        still cancels them. One with a prefix then has jobs_uncounted, and one with an ID fails with 503.
       requestBody:
         required: true
         content:
@@ -3255,8 +3255,9 @@ components:
         warnings: { type: array, items: { type: string }, description: Says that a delivery now uses up the run of a recurring record }
         next_cursor: { type: string, description: Continues with the same filter; absent on the last page }
         jobs:
-          description: The jobs that a cancellation by schedule ID has reached; absent if there are none
+          description: The jobs that a cancellation by schedule ID has reached; absent if there are none, or with jobs_uncounted
           $ref: "#/components/schemas/CancelledJobs"
+        jobs_uncounted: { type: string, description: Why the number of jobs with the prefix is unknown. All are cancelled nevertheless }
         note: { $ref: "#/components/schemas/Note" }
     Ended:
       type: object

@@ -116,6 +116,7 @@ async function changeAll(verb, progress, step) {
     // A later page finds moved records again, so the number of unchanged ones says little.
     done === 0 && unchanged > 0 ? ' The matching records already had this due time.' : '',
     page.jobs?.dropped ? ` Dropped ${plural(page.jobs.dropped, 'job')} in queues.` : '',
+    page.jobs_uncounted ? ' Their jobs in queues are cancelled too, but were not counted.' : '',
     late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
     refused > 0 ? ` ${count(refused)} kept the old time. For one of them, ${reason}.` : '',
     page.next_cursor ? ' The change was stopped before it reached the others.' : '',
