@@ -35,6 +35,10 @@ const (
 	omittedRejected = "the dead-letter topic has refused it"
 )
 
+// errUnknownWorker keeps a new leader from writing a pointer for a worker that would get a copy.
+var errUnknownWorker = errors.New("start a worker of the group, whose permissions decide whether " +
+	"a dead letter has the job's content")
+
 // deadLetterTask is a set of records that are durably marked as dead and need dead letters.
 type deadLetterTask struct {
 	g        *group
@@ -157,6 +161,9 @@ func (t *deadLetterTask) write() (written int, err error) {
 	// Nobody has vouched for the readers of an automatic topic, which may belong to another team.
 	if may := t.g.d.o.MayRead; t.settings.IsAutomatic && may != nil &&
 		!may(t.worker, t.settings.DeadLetterTopic) {
+		if t.worker == "" && omitted == "" {
+			return 0, errUnknownWorker
+		}
 		omitted = omittedPrivate
 	}
 	for n := len(t.dead); n > 0; n = written / 2 {

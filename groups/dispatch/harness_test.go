@@ -215,10 +215,14 @@ type node struct {
 
 const sessionsMax = 8
 
+// letterReader is the only principal that may read the dead-letter topic.
+const letterReader = "User:reader"
+
 func (n *node) start() {
 	n.d = dispatch.New(dispatch.Options{
 		Host: n, SessionsMax: sessionsMax, Clock: n.w.clock, Logger: n.w.logger,
 		IsClustered: !n.isSingle, SessionsOf: n.w.sessionsOf, ChargeLetters: n.w.chargeLetters,
+		MayRead: func(principal, _ string) bool { return principal == letterReader },
 	})
 }
 
