@@ -30,7 +30,8 @@ TOPIC.in to TOPIC in ChronosDB, and the due records back to Kafka's TOPIC. INPUT
 Kafka topics other names. Deliveries wait for the relay, so an outage does not undo a cancellation.
 Consumers with isolation.level=read_committed get each record exactly once.
 
-With --from and --to, it only copies each SOURCE[:TARGET] between any two clusters, and makes nothing wait.
+With --from and --to, it only copies each SOURCE[:TARGET] between any two clusters. A target in
+ChronosDB waits for the relay from the first record with a schedule ID on.
 
 The relay creates the missing topics, and stores its positions in the clusters. Further instances with
 the same arguments stand by. See docs/kafka/beside.md.`

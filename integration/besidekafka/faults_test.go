@@ -22,7 +22,7 @@ import (
 
 var (
 	faultsFor = flag.Duration("relay.for", 0, "repeat the events of TestCancellationsWin for this long, on each ChronosDB")
-	separate  = flag.Bool("relay.separate", false, "run the two commands of version 0.5.0, which must fail the oracle")
+	separate  = flag.Bool("relay.separate", false, "run a command with --from for each direction")
 	onlyEvent = flag.String("relay.events", "", "run only the events that match this expression")
 )
 

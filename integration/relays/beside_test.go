@@ -148,8 +148,37 @@ func TestAMergeOfABacklogEnds(t *testing.T) {
 func TestRisksAreWarnedOf(t *testing.T) {
 	kafka, chronos := newPair(t, 2)
 	kafka.produce(record(0, "a", cancelHeader, "1"))
-	alone := start(kafka, chronos, relay.Options{})
+	alone := start(kafka, chronos, relay.Options{AtLeastOnce: true})
 	alone.await("Copied:1 .*does not wait for this route")
+}
+
+func TestASingleRouteMakesItsTargetWaitFromTheFirstID(t *testing.T) {
+	kafka, chronos := newPair(t, 2)
+	wantWait := func(want bool) {
+		t.Helper()
+		all, err := chronos.admin.DescribeTopicConfigs(t.Context(), "out")
+		chronos.must(nil, err)
+		isListed := func(c kadm.Config) bool { return c.Key == routesConfig && c.MaybeValue() != "" }
+		if got := slices.ContainsFunc(all[0].Configs, isListed); got != want {
+			t.Fatalf("the topic waits: %t", got)
+		}
+	}
+	kafka.produce(record(0, "plain", "original-"+idHeader, "1"))
+	r := start(kafka, chronos, relay.Options{})
+	r.await("Copied:1 ")
+	wantWait(false)
+	kafka.produce(record(0, "later", delay, "1h", idHeader, "1"))
+	r.await("Copied:2 ")
+	wantWait(true)
+	r.stop()
+	due := soon()
+	direct := []*kgo.Record{record(0, "paid", dueHeader, due, idHeader, "2"), record(0, "open", dueHeader, due)}
+	direct[0].Topic, direct[1].Topic = "out", "out"
+	chronos.produce(direct...)
+	kafka.produce(record(1, "", cancelHeader, "2"))
+	chronos.awaitWait()
+	start(kafka, chronos, relay.Options{})
+	chronos.expect("out", "open plain")
 }
 
 func TestTheRelayGivesItsInputAppendTimes(t *testing.T) {

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/kafkaproto/inputtag"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/input"
@@ -67,15 +69,39 @@ func (r *route) exchange(ctx context.Context, report tickets) (fresh tickets, is
 	return fresh, len(fresh) == 0 && len(found) > 0 && len(found) == len(target.leaders)
 }
 
-// takeTickets begins a session, before it reads its position. An inbound route makes its target
-// wait, but only once, so that an operator can end the wait.
+// beginWait precedes the copy of a single route's first schedule ID. If the target obeys that, the
+// route becomes its input, and the result is errRenew.
+func (s *session) beginWait(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	const name = metadata.ConfigScheduleEnable
+	found, err := configs.Query{Kind: configs.Topic, Keys: []string{name}}.Get(ctx, s.to, s.Target)
+	switch {
+	case err != nil:
+		return fmt.Errorf("target: the records have schedule IDs, so topic %s may have to wait for the "+
+			"relay; allow AlterConfigs on it: %w", s.Target, err)
+	case !strings.EqualFold(found[name].Text, "true"):
+	case s.o.AtLeastOnce: // Only a transaction is exempt from the limit on pending records.
+		s.status.warn(aboutCancels, fmt.Errorf("topic %s does not wait for this route, so after an "+
+			"outage it delivers records that were cancelled in time; omit --at-least-once", s.Target))
+	default:
+		s.isInput = true
+		return errRenew
+	}
+	s.hasNoWait = true
+	return nil
+}
+
+// takeTickets begins a session, before it reads its position. An input makes its target wait, but
+// only once, so that an operator can end the wait.
 func (s *session) takeTickets(ctx context.Context) error {
 	if s.o.side == outbound {
 		return nil
 	}
 	target, isUnlisted := s.w.topics[s.Target].identity(), false
+	isInput := s.o.side == inbound || s.isInput
 	s.first, isUnlisted = s.exchange(ctx, nil)
-	if s.o.side == inbound && isUnlisted && s.listedIn != target {
+	if isInput && isUnlisted && s.listedIn != target {
 		if err := s.list(ctx); err != nil {
 			return err
 		}
@@ -87,16 +113,16 @@ func (s *session) takeTickets(ctx context.Context) error {
 	case s.waits && (s.o.AtLeastOnce || s.o.RejectedTopic == ""):
 		s.listedIn = target
 		s.status.warn(aboutWait, fmt.Errorf("topic %s waits for this route, so a record that it refuses "+
-			"stops all its deliveries; use --kafka and --chronos, or run: chronos topic alter %[1]s "+
-			"--default %s", s.Target, metadata.ConfigInputRoutes))
+			"stops all its deliveries; use --rejected-topic without --at-least-once, and when you retire "+
+			"the route, run: chronos topic alter %[1]s --default %s", s.Target, metadata.ConfigInputRoutes))
 	case s.waits:
 		s.listedIn = target
-	case !isUnlisted && (s.o.side == inbound || s.listedIn == target):
+	case !isUnlisted && (isInput || s.listedIn == target):
 		return fmt.Errorf("topic %s lacks a leader", s.Target)
-	case s.o.side == inbound && s.listedIn != target:
+	case isInput && s.listedIn != target:
 		return fmt.Errorf("topic %s does not wait for the relay yet; that needs Write on it and on the "+
 			"transactional ID %s", s.Target, s.id)
-	case s.o.side == inbound:
+	case isInput:
 		ended = fmt.Errorf("topic %s no longer waits for this relay, so a cancellation can lose; restart "+
 			"the relay to list it in %s again", s.Target, metadata.ConfigInputRoutes)
 	}

@@ -110,7 +110,7 @@ func (t Topic) Settings() map[string]string {
 	return all
 }
 
-const unlessItExists = "unless it exists"
+const unlessItExists, forScheduleIDs = "unless it exists", "to copy schedule IDs"
 
 func (r *route) sourceACLs() []ACL {
 	all := []ACL{
@@ -121,6 +121,8 @@ func (r *route) sourceACLs() []ACL {
 	if r.o.side == inbound {
 		all = append(all, ACL{"Topic", r.Source, "Create", unlessItExists},
 			ACL{"Topic", r.Source, "AlterConfigs", "unless it has " + logAppendTime})
+	} else if r.o.side == alone {
+		all = append(all, ACL{"Topic", r.Source, "AlterConfigs", forScheduleIDs})
 	}
 	return all
 }
@@ -135,6 +137,8 @@ func (r *route) targetACLs(topics []Topic) (all []ACL) {
 	}
 	if r.o.side == inbound {
 		all = append(all, ACL{"Topic", r.Target, "AlterConfigs", "unless it lists the route"})
+	} else if r.o.side == alone {
+		all = append(all, ACL{"Topic", r.Target, "AlterConfigs", forScheduleIDs})
 	}
 	all = append(all, ACL{"Topic", r.id, "DescribeConfigs", "to check that it is compacted"},
 		ACL{"Group", r.id, "Read", ""})

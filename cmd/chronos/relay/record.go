@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bytes"
 	"errors"
 	"hash/crc32"
 	"slices"
@@ -38,6 +39,17 @@ type record struct {
 
 func (r *record) size() int {
 	return len(r.key) + len(r.value) + len(r.headers.Bytes) + recordOverhead
+}
+
+// hasID reports whether r sets or cancels a schedule ID.
+func (r *record) hasID() (has bool) {
+	// The batch's reader has checked the headers.
+	_ = r.headers.Each(func(name, _ []byte) bool {
+		has = bytes.EqualFold(name, []byte(batch.HeaderScheduleID)) ||
+			bytes.EqualFold(name, []byte(batch.HeaderScheduleCancel))
+		return !has
+	})
+	return has && !r.isSkipped
 }
 
 // mark returns the mark of a partition that is copied up to and including r.

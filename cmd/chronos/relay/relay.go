@@ -127,7 +127,7 @@ type route struct {
 	listedIn         identity // the target that is known to have waited for the route
 	positionsID      [16]byte // of the position topic, as last seen
 	hasLostPositions bool
-	hasWarned        bool // of a cancellation for a target that does not wait
+	isInput          bool // a single route has met a schedule ID, and makes its target wait
 }
 
 // errRejoin ends a membership without a failure.
