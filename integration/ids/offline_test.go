@@ -46,7 +46,7 @@ func (r *run) takeOffline(rng *rand.Rand) string {
 		s.key = keyIn(rng, other)
 		clients.Go(func() { r.postRecord(own, s, other) })
 	}
-	time.Sleep(offlineTime)
+	r.awaitOps(2*opsPerSecond, offlineTime)
 	clients.Wait()
 	if _, err := r.readPartition(rng, topic, victim, 0); err == nil {
 		r.t.Errorf("seed %d %v: partition %d is online without its directory", r.seed, r.features, victim)

@@ -38,7 +38,7 @@ func (r *run) pause(rng *rand.Rand) {
 	if errors.Is(r.call(rng, "/v1/topics/"+topic+"/pause", object{}, nil), errNotSent) {
 		return
 	}
-	time.Sleep(between(rng, 0, pauseTimeMax))
+	r.awaitOps(rng.IntN(opsPerSecond*3/2), pauseTimeMax)
 	if err := persist(func() error { return r.resume(rng) }); err != nil {
 		r.t.Errorf("seed %d %v: resume the topic: %v", r.seed, r.features, err)
 	}

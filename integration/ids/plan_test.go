@@ -211,6 +211,8 @@ func (r *run) invoke(stream string, steps ...step) {
 		s.PendingUntil = cmp.Or(s.notBefore, now+s.pendingFor) - r.skewMax - rounding
 		r.ops = append(r.ops, s.Op)
 	}
+	close(r.moreOps)
+	r.moreOps = make(chan struct{})
 }
 
 func (r *run) acknowledge(steps ...step) {

@@ -44,7 +44,7 @@ func (r *run) replay(load *crew, q *queue, steps ...passStart) {
 	rng := r.newRand()
 	load.running.Go(func() {
 		for _, begin := range steps {
-			time.Sleep(between(rng, loadTime/4, loadTime*2/3))
+			r.awaitOps(4*opsPerSecond+rng.IntN(6*opsPerSecond), loadTime*2/3)
 			r.changePass(rng, q, begin)
 		}
 	})
@@ -65,7 +65,7 @@ func (r *run) changePass(rng *rand.Rand, q *queue, begin passStart) {
 	}); err != nil {
 		r.t.Errorf("seed %d %v: begin a pass of the queue %s: %v", r.seed, r.features, q.name, err)
 	}
-	time.Sleep(time.Until(quietAt))
+	time.Sleep(time.Until(quietAt)) // No event shows that a server has given up a request.
 	g.Acked = r.now()
 	if q.pass != nil {
 		q.pass.IsAbandoned, g.Name = true, q.name+" after its reset"

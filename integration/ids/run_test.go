@@ -29,6 +29,8 @@ const (
 	loadTime, loadTimeMax = 20 * time.Second, 8 * time.Minute
 	putsMin, cancelsMin   = 150, 40
 	acksBetweenFaults     = 20
+	// opsPerSecond is about what the clients send to a healthy site.
+	opsPerSecond = 20
 	// patience bounds each step that must succeed.
 	patience = 3 * time.Minute
 )
@@ -81,6 +83,7 @@ type run struct {
 	mu          sync.Mutex
 	last        idoracle.Time
 	ops         []*idoracle.Op
+	moreOps     chan struct{} // closed and replaced when ops grows
 	passes      []*idoracle.Group
 	acked       map[idoracle.Kind]int
 	successions []succession
@@ -90,7 +93,7 @@ type run struct {
 func newRun(t *testing.T, seed uint64, f features) *run {
 	return &run{
 		t: t, seed: seed, features: f, began: time.Now(), acked: map[idoracle.Kind]int{},
-		plan: plan{successors: map[string]int{}},
+		plan: plan{successors: map[string]int{}}, moreOps: make(chan struct{}),
 	}
 }
 
@@ -109,6 +112,23 @@ func (r *run) newRand() *rand.Rand {
 
 func between(rng *rand.Rand, low, high time.Duration) time.Duration {
 	return low + time.Duration(rng.Int64N(int64(high-low)))
+}
+
+// awaitOps returns when the clients have sent n more operations. limit ends the wait if the load is stuck or over.
+func (r *run) awaitOps(n int, limit time.Duration) {
+	progress := func() (int, <-chan struct{}) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return len(r.ops), r.moreOps
+	}
+	first, more := progress()
+	for sent, timeout := first, time.After(limit); sent < first+n; sent, more = progress() {
+		select {
+		case <-more:
+		case <-timeout:
+			return
+		}
+	}
 }
 
 // crew is a set of goroutines that repeat their steps until stop is called.
@@ -193,7 +213,7 @@ func (r *run) perform() {
 func (r *run) disturbLoad(rng *rand.Rand) {
 	needsOutage := r.has(offline)
 	for began, acksBefore := time.Now(), 0; needsOutage || r.needsLoad(time.Since(began)); {
-		time.Sleep(between(rng, time.Second, 3*time.Second))
+		r.awaitOps(opsPerSecond+rng.IntN(2*opsPerSecond), 3*time.Second)
 		switch {
 		case needsOutage && time.Since(began) > loadTime/4:
 			needsOutage = false

@@ -38,7 +38,7 @@ func (r *run) sendSuccessor(rng *rand.Rand, a idoracle.Attempt) {
 	r.successions = append(r.successions, succession{a, s.Op})
 	r.mu.Unlock()
 	if chance(rng, 20) { // A failover may then come before the attempt's end.
-		time.Sleep(between(rng, 0, lockTime/3))
+		r.awaitOps(rng.IntN(opsPerSecond), lockTime/3)
 	}
 }
 
