@@ -101,15 +101,7 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		}
 	}
 	bulk := bulkCommand{call: c, op: op, due: due}
-	var jobs *CancelledJobs
-	switch {
-	case op == pending.Cancel && next == "" && reachesJobs(&f):
-		jobs, err = bulk.cancelWithJobs(&f, records)
-	case op == pending.Move && f.ID != "" && len(records) == 1:
-		err = bulk.moveByID(f, records[0])
-	default:
-		err = bulk.run(records)
-	}
+	jobs, err := bulk.runPage(&f, records, next == "")
 	response := bulk.counts.BulkResponse
 	response.Matched, response.DueMs = response.Matched+len(records), due
 	if c.deliversNow(op, due) {
@@ -176,6 +168,19 @@ type bulkCommand struct {
 func (m *bulkCommand) isAtTarget(r pending.Record) bool {
 	now := m.call.now()
 	return m.op == pending.Move && (r.Due == m.due || m.due <= now && r.Due <= now)
+}
+
+// runPage applies the command to a page of the records that f selects.
+func (m *bulkCommand) runPage(
+	f *pending.Filter, records []pending.Record, isLast bool,
+) (jobs *CancelledJobs, _ error) {
+	switch {
+	case m.op == pending.Cancel && isLast && reachesJobs(f):
+		return m.cancelWithJobs(f, records)
+	case m.op == pending.Move && f.ID != "" && len(records) == 1:
+		return jobs, m.moveByID(*f, records[0])
+	}
+	return jobs, m.run(records)
 }
 
 func (m *bulkCommand) run(records []pending.Record) error {

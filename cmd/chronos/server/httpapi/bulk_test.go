@@ -20,7 +20,8 @@ type overtaken struct {
 }
 
 func (s *overtaken) Execute(ctx context.Context, o pending.Command) (pending.Result, error) {
-	if s.named = append(s.named, o.Position); len(s.named) == 1 {
+	s.named = append(s.named, o.Position)
+	if len(s.named) == 1 {
 		removal := o
 		removal.Op = pending.Cancel
 		if _, err := s.Schedules.Execute(ctx, removal); err != nil {
@@ -46,7 +47,8 @@ func TestAMoveByIDFollowsAnEditButNotTheNextRun(t *testing.T) {
 		body := `{"topic":"orders","id":"series","in":"1h"}`
 		if by == edit {
 			var got httpapi.BulkResponse
-			if x.mustSucceed("POST", "/v1/schedules/move", body, &got); got.Done != 1 || got.NotPending != 0 {
+			x.mustSucceed("POST", "/v1/schedules/move", body, &got)
+			if got.Done != 1 || got.NotPending != 0 {
 				t.Errorf("the response is %+v", got)
 			}
 		} else if p := x.mustFail(request("POST", "/v1/schedules/move", body)); p.Status != http.StatusConflict {
