@@ -40,7 +40,7 @@ async function work(load) {
     if (job.attempt > 1) fail(`${job} ran twice`);
     if (started.push(now()) === load.jobs) void worker.close();
   }
-  const worker = open(load).work(run, { concurrency: load.concurrency });
+  const worker = open(load).work(run, { concurrency: load.concurrency, around: (_, next) => next() });
   await worker.done;
   if (started.length !== load.jobs) fail(`${started.length} jobs have run, not ${load.jobs}`);
   return timeMiddle(started);

@@ -1,16 +1,26 @@
+import { URLSearchParams } from 'node:url';
+
 import { InvalidError, checkNames } from './errors.js';
+import { type HandleOptions, Handling } from './handling.js';
 import type { Handler } from './job.js';
+import { insert } from './outbox.js';
 import { type Added, BatchError, Producer } from './producer.js';
 import {
   type AddOptions,
+  type CancelOptions,
   type Duration,
+  type Encoded,
+  type JobOptions,
+  type TransactionOptions,
   encodeCancellation,
   encodeJob,
   fieldsOf,
 } from './record.js';
 import { type History, type JobStatus, statusOf } from './status.js';
 import { type ClientOptions, Transport } from './transport.js';
-import { Runner, type WorkOptions, type Worker } from './worker.js';
+import { type Worker, type WorkerOptions, drain, work } from './worker.js';
+
+export interface WorkOptions<T = unknown> extends HandleOptions, WorkerOptions<T> {}
 
 /** The settings of `chronos queue create`, with the same defaults. */
 export interface QueueSettings {
@@ -24,8 +34,6 @@ export interface QueueSettings {
   /** How long a worker holds a job without renewing its lock. */
   lock?: Duration | undefined;
   deadLetterRetention?: Duration | undefined;
-  /** @deprecated A job always replaces the earlier ones with its ID, and `false` is refused. */
-  replaceJobs?: boolean | undefined;
   /** A job is dropped while another with its ID is unfinished. */
   unique?: boolean | undefined;
   /** Jobs with the same key run in order, one at a time. */
@@ -55,7 +63,6 @@ const SETTINGS: (keyof QueueSettings)[] = [
   'backoffJitter',
   'lock',
   'deadLetterRetention',
-  'replaceJobs',
   'unique',
   'ordered',
   'fair',
@@ -95,6 +102,22 @@ export class Client {
     this.#producers.set(name, producer);
     return new Queue(name, group, this.#transport, producer);
   }
+
+  /**
+   * Starts one worker for several queues. Each group has its own slots. The worker waits for a queue
+   * that is missing, and for a server that is away.
+   */
+  work(queues: readonly Handling[], options: WorkerOptions = {}): Worker {
+    return work(this.#transport, queues, options);
+  }
+
+  /**
+   * Runs the ready jobs one at a time, and counts the runs. When an attempt has failed, it throws the
+   * handler's exception, unless that is a RetryError, a FinalError or a Defer.
+   */
+  drain(queues: readonly Handling[], options: WorkerOptions = {}): Promise<number> {
+    return drain(this.#transport, queues, options);
+  }
 }
 
 /** A queue whose jobs have data of the type T. `Client.queue` returns one. */
@@ -126,25 +149,55 @@ export class Queue<T = unknown> {
     await this.#transport.call({ path: `queues/${encodeURIComponent(this.group)}/limits`, body });
   }
 
-  /** Resolves when the job is durable. The data is stored as JSON, unless it is a Uint8Array. */
+  /**
+   * Resolves when the job is durable, or with `tx` when its row is inserted. The data is stored as
+   * JSON, unless it is a Uint8Array. A part that JSON would change, such as a Set or NaN, is refused.
+   */
   async add(data: T, options: AddOptions = {}): Promise<Added> {
     if (arguments.length > 2) {
       throw new InvalidError('add takes (data, options); put a name for the job into its data');
     }
-    return this.#producer.send(encodeJob(data, options));
+    return await this.#send(encodeJob(data, options), options);
   }
 
-  /** Adds jobs in order. If some fail, it adds the others, and then throws a BatchError. */
-  async addMany(jobs: readonly ({ data: T } & AddOptions)[]): Promise<Added[]> {
-    const calls = jobs.map(({ data, ...options }) => this.add(data, options));
-    const results = await Promise.allSettled(calls);
-    if (results.some(({ status }) => status === 'rejected')) throw new BatchError(results);
-    return Promise.all(calls);
+  /**
+   * Adds jobs in order. If some fail, it adds the others, and then throws a BatchError. With `tx`,
+   * it adds all or none.
+   */
+  async addMany(
+    jobs: Iterable<{ data: T } & JobOptions>,
+    options: TransactionOptions = {},
+  ): Promise<Added[]> {
+    checkNames(options, ['tx'], InvalidError);
+    if (typeof jobs?.[Symbol.iterator] !== 'function') {
+      throw new InvalidError('addMany takes a list, as in [{ data: 1 }, { data: 2, id: "b" }]');
+    }
+    // A generator may change a job after it has yielded it, so each is encoded at once.
+    const encoded = Array.from(jobs, (job) => encodeOneOfMany(job, options));
+    if (options.tx === undefined) {
+      const calls = encoded.map((one) =>
+        one instanceof InvalidError ? Promise.reject(one) : this.#producer.send(one),
+      );
+      const results = await Promise.allSettled(calls);
+      if (results.some(({ status }) => status === 'rejected')) throw new BatchError(results);
+      return Promise.all(calls);
+    }
+    const records = encoded.map((one, index) => {
+      if (!(one instanceof InvalidError)) return one;
+      throw new InvalidError(`the job at index ${index} is invalid: ${one.message}`);
+    });
+    await insert(options.tx, this.name, records);
+    return records.map(() => ({ duplicate: false }));
   }
 
   /** Cancels the job with this ID in any state, and stops a running one. `get` shows the effect. */
-  async cancel(id: string): Promise<void> {
-    await this.#producer.send(encodeCancellation(id));
+  async cancel(id: string, options: CancelOptions = {}): Promise<void> {
+    await this.#send(encodeCancellation(id, options), options);
+  }
+
+  #send(record: Encoded, { tx }: TransactionOptions): Promise<Added> {
+    if (tx === undefined) return this.#producer.send(record);
+    return insert(tx, this.name, [record]).then(() => ({ duplicate: false }));
   }
 
   /** Returns what has become of the job with this ID, by default until 7 days after its end. */
@@ -154,13 +207,39 @@ export class Queue<T = unknown> {
     return statusOf(await this.#transport.call<History>({ path }));
   }
 
-  /** Starts a worker. It waits for a queue that is missing, and for a server that is away. */
-  work(handler: Handler<T>, options: WorkOptions = {}): Worker {
-    return new Runner(this.#transport, this.group, handler, options).work();
+  /** Pairs this queue with its handler, for `Client.work` and `Client.drain`. */
+  handle(handler: Handler<T>, options: HandleOptions = {}): Handling {
+    return new Handling(this.#transport, this.group, this.name, handler, options);
   }
 
-  /** Runs the ready jobs one at a time, and counts the runs. A failed one counts, and does not throw. */
-  async drain(handler: Handler<T>): Promise<number> {
-    return new Runner(this.#transport, this.group, handler, {}).drain();
+  /** Is `Client.work` with one handler, which gets the jobs of all queues in this one's group. */
+  work(handler: Handler<T>, options: WorkOptions<T> = {}): Worker {
+    return work(this.#transport, ...this.#alone(handler, options));
+  }
+
+  /** Is `Client.drain` with one handler, which gets the jobs of all queues in this one's group. */
+  async drain(handler: Handler<T>, options: WorkOptions<T> = {}): Promise<number> {
+    return drain(this.#transport, ...this.#alone(handler, options));
+  }
+
+  #alone(handler: Handler<T>, options: WorkOptions<T>): [Handling[], WorkerOptions] {
+    checkNames(options, ['concurrency', 'graceMs', 'around'], InvalidError);
+    const { concurrency, ...shared } = options;
+    const handling = new Handling(this.#transport, this.group, undefined, handler, { concurrency });
+    return [[handling], shared as WorkerOptions];
+  }
+}
+
+function encodeOneOfMany(
+  job: { data: unknown } & JobOptions,
+  batch: TransactionOptions,
+): Encoded | InvalidError {
+  if (typeof job !== 'object' || !job) return new InvalidError('give each job as { data }');
+  const { data, ...options } = job;
+  try {
+    return encodeJob(data, options, batch);
+  } catch (error) {
+    if (error instanceof InvalidError) return error;
+    throw error;
   }
 }

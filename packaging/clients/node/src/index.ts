@@ -1,6 +1,6 @@
 // The package is built once, as CommonJS, so that `import` and `require` get the same classes.
 export { Client, Queue } from './client.js';
-export type { QueueSettings } from './client.js';
+export type { QueueSettings, WorkOptions } from './client.js';
 export {
   AuthError,
   ChronosError,
@@ -9,11 +9,19 @@ export {
   NotFoundError,
   UnavailableError,
 } from './errors.js';
+export type { Around, HandleOptions, Handling } from './handling.js';
 export { Defer, FinalError, RetryError } from './job.js';
 export type { Handler, Job } from './job.js';
+export type { Transaction } from './outbox.js';
 export { BatchError } from './producer.js';
 export type { Added } from './producer.js';
-export type { AddOptions, Duration } from './record.js';
+export type {
+  AddOptions,
+  CancelOptions,
+  Duration,
+  JobOptions,
+  TransactionOptions,
+} from './record.js';
 export type { JobState, JobStatus } from './status.js';
 export type { ClientOptions } from './transport.js';
-export type { Worker, WorkOptions } from './worker.js';
+export type { Worker, WorkerOptions } from './worker.js';

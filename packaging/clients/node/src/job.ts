@@ -1,10 +1,14 @@
 import { inspect, types } from 'node:util';
 
 import type { Duration } from './record.js';
+import { describeRounding } from './value.js';
 
 /** One attempt of a job. */
 export interface Job<T = unknown> {
-  /** The value, parsed as JSON. If it is not JSON, reading this fails the job for good. */
+  /**
+   * The value, parsed as JSON. Reading this fails the job for good if the value is not JSON, or has
+   * an integer that JavaScript would round.
+   */
   readonly data: T;
   /** The value as it is stored. */
   readonly raw: Uint8Array;
@@ -74,6 +78,18 @@ export function reasonOf(thrown: unknown): string {
   return texts.join('\nCaused by: ');
 }
 
+function parseData(json: string): unknown {
+  let data: unknown;
+  try {
+    data = JSON.parse(json);
+  } catch (cause) {
+    throw new FinalError("the job's value is not JSON; job.raw has any value", { cause });
+  }
+  const rounding = describeRounding('job.data', json);
+  if (rounding) throw new FinalError(`${rounding}; add it as a string, or read job.raw`);
+  return data;
+}
+
 /** A job in the response to a poll. */
 export interface Received {
   receipt: string;
@@ -102,23 +118,22 @@ export class Attempt<T = unknown> implements Job<T> {
   readonly topic: string;
   readonly attempt: number;
   readonly deadline?: Date;
+  /** Names the job in all its attempts. */
+  readonly position: string;
   readonly #received: Received;
-  readonly #abort = new AbortController();
+  #abort?: AbortController;
   #parsed?: { data: T };
   #stop?: Stop;
 
   constructor(received: Received) {
     this.#received = received;
     ({ id: this.id, key: this.key, topic: this.topic, attempt: this.attempt } = received);
+    this.position = `${received.topic}/${received.partition}/${received.offset}`;
     if (received.deadline_ms) this.deadline = new Date(received.deadline_ms);
   }
 
   get data(): T {
-    try {
-      return (this.#parsed ??= { data: JSON.parse(this.#received.value ?? '') as T }).data;
-    } catch (cause) {
-      throw new FinalError("the job's value is not JSON; job.raw has any value", { cause });
-    }
+    return (this.#parsed ??= { data: parseData(this.#received.value ?? '') as T }).data;
   }
 
   get raw(): Uint8Array {
@@ -134,7 +149,7 @@ export class Attempt<T = unknown> implements Job<T> {
   }
 
   get signal(): AbortSignal {
-    return this.#abort.signal;
+    return (this.#abort ??= new AbortController()).signal;
   }
 
   get receipt(): string {
@@ -147,7 +162,7 @@ export class Attempt<T = unknown> implements Job<T> {
 
   stop(kind: Stop, why: string): void {
     if (this.#stop !== 'lost') this.#stop = kind;
-    this.#abort.abort(new Error(`${this} must stop: ${why}`));
+    (this.#abort ??= new AbortController()).abort(new Error(`${this} must stop: ${why}`));
   }
 
   toString(): string {

@@ -1,6 +1,9 @@
 // Recognizes Kafka's port, which hangs up on HTTP just as a proxy without a server does.
 import * as net from 'node:net';
 import * as tls from 'node:tls';
+import { URL } from 'node:url';
+
+import { clearTimeout, setTimeout } from './waiting.js';
 
 const LIMIT_MS = 2000;
 const CORRELATION_ID = 'port';

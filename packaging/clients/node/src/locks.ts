@@ -1,5 +1,6 @@
 import type { Attempt, Stop } from './job.js';
 import { ATTEMPT_MS, type Transport } from './transport.js';
+import { Latch, clearInterval, now as readClock, setInterval } from './waiting.js';
 
 /** The result for one receipt. */
 export interface Settled {
@@ -8,7 +9,7 @@ export interface Settled {
 }
 
 interface Lock {
-  /** When the lock runs out, by performance.now(). */
+  /** When the lock runs out, by the monotonic clock. */
   endsAt: number;
   isRenewable: boolean;
 }
@@ -23,7 +24,9 @@ export class Locks {
   readonly #transport: Transport;
   readonly #path: string;
   readonly #held = new Map<Attempt, Lock>();
-  readonly #closed = new AbortController();
+  /** Ends the last renewal of a closed worker. */
+  readonly #unneeded = new Latch();
+  #isClosed = false;
   #lockMs = 0;
   #timer?: NodeJS.Timeout;
   #tickedAt = 0;
@@ -37,7 +40,7 @@ export class Locks {
 
   /** Takes the jobs of a poll that was sent at `sentAt`. They may start when this has resolved. */
   async hold(jobs: Attempt[], lockMs: number, sentAt: number): Promise<void> {
-    const now = performance.now();
+    const now = readClock();
     this.#lockMs = lockMs;
     // A late response may have waited for a frozen process, while another worker got its jobs.
     const isLate = now - sentAt > lockMs / 3;
@@ -55,21 +58,33 @@ export class Locks {
   /** Stops the job if its lock has run out. */
   check(job: Attempt): void {
     const lock = this.#held.get(job);
-    if (!lock || performance.now() < lock.endsAt) return;
+    if (!lock || readClock() < lock.endsAt) return;
     lock.endsAt = Infinity;
     // A server that was away may have kept the lock, so the renewals go on.
     if (lock.isRenewable) this.#stop(job, 'interrupted', 'its lock was not renewed in time');
     else this.#stop(job, 'lost', 'its lock has expired, and the queue allows no renewals');
   }
 
+  /** Stops a job whose attempt the server has ended. */
+  lose(job: Attempt): void {
+    const lock = this.#held.get(job);
+    if (lock) Object.assign(lock, { endsAt: Infinity, isRenewable: false });
+    this.#stop(job, 'lost', 'its lock is lost, so another worker may have it');
+  }
+
   release(job: Attempt): void {
     this.#noticeBlocking();
     this.#held.delete(job);
+    if (this.#isClosed) this.close();
   }
 
+  /** Renews the remaining locks until their release, but no longer keeps the process alive. */
   close(): void {
+    this.#isClosed = true;
+    this.#timer?.unref();
+    if (this.#held.size > 0) return;
     clearInterval(this.#timer);
-    this.#closed.abort();
+    this.#unneeded.set();
   }
 
   #periodMs(): number {
@@ -77,7 +92,7 @@ export class Locks {
   }
 
   #noticeBlocking(): void {
-    const now = performance.now();
+    const now = readClock();
     const blockedMs = now - this.#tickedAt;
     if (blockedMs < this.#lockMs / 2 + TICK_MS || this.#held.size === 0) return;
     this.#tickedAt = now;
@@ -90,7 +105,7 @@ export class Locks {
 
   #tick(): void {
     this.#noticeBlocking();
-    const now = (this.#tickedAt = performance.now());
+    const now = (this.#tickedAt = readClock());
     if (this.#held.size === 0) {
       clearInterval(this.#timer);
       this.#timer = undefined;
@@ -104,25 +119,25 @@ export class Locks {
     this.#renewsAt = Infinity;
     const jobs = [...this.#held].filter(([, lock]) => lock.isRenewable).map(([job]) => job);
     if (jobs.length === 0 || (await this.#extend(jobs))) this.#renewsAt = now + this.#periodMs();
-    else this.#renewsAt = performance.now() + Math.min(this.#lockMs / 10, RETRY_MAX_MS);
+    else this.#renewsAt = readClock() + Math.min(this.#lockMs / 10, RETRY_MAX_MS);
   }
 
   /** Sends one renewal, and reports whether the server has responded. */
   async #extend(jobs: Attempt[]): Promise<boolean> {
-    const sentAt = performance.now();
+    const sentAt = readClock();
     try {
       const response = await this.#transport.attempt<{ results: Settled[]; lock_ms?: number }>({
         path: this.#path,
         body: JSON.stringify({ receipts: jobs.map((job) => job.receipt) }),
         limitMs: Math.min(this.#lockMs / 4, ATTEMPT_MS), // leaves time for another broker
-        signal: this.#closed.signal,
+        abort: this.#unneeded,
       });
       this.#lockMs = response.lock_ms ?? this.#lockMs;
       for (const [i, job] of jobs.entries()) this.#apply(job, response.results[i]!, sentAt);
       return true;
     } catch (error) {
       const text = `cannot renew the locks of jobs: ${(error as Error).message}`;
-      if (!this.#closed.signal.aborted) this.#transport.warn(text);
+      if (!this.#unneeded.isSet) this.#transport.warn(text);
       return false;
     }
   }
@@ -135,10 +150,8 @@ export class Locks {
       if (cancelled) this.#stop(job, 'interrupted', 'it was cancelled');
       return;
     }
-    lock.isRenewable = false;
-    if (result === 'not_renewable') return;
-    lock.endsAt = Infinity;
-    this.#stop(job, 'lost', 'its lock is lost, so another worker may have it');
+    if (result === 'not_renewable') lock.isRenewable = false;
+    else this.lose(job);
   }
 
   #stop(job: Attempt, kind: Stop, why: string): void {

@@ -1,5 +1,3 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
-
 import {
   ChronosError,
   InvalidError,
@@ -8,9 +6,10 @@ import {
   responseError,
 } from './errors.js';
 import type { Encoded } from './record.js';
-import { type Transport, backoffMs, pause } from './transport.js';
+import type { Transport } from './transport.js';
+import { nextTurn, now, pause } from './waiting.js';
 
-/** What has become of an added job. */
+/** What has become of an added job. With `tx` that is not known yet, so neither field is set. */
 export interface Added {
   /** The first due time of a scheduled job. It is absent if a response was lost. */
   due?: Date;
@@ -68,7 +67,7 @@ export class Producer {
 
   send(record: Encoded): Promise<Added> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ record, beganAt: performance.now(), resolve, reject });
+      this.#waiting.push({ record, beganAt: now(), resolve, reject });
       if (!this.#isSending) void this.#sendAll();
     });
   }
@@ -82,7 +81,7 @@ export class Producer {
       const { error, failed } = await this.#post(this.#take(size));
       failures = error instanceof UnavailableError ? failures + 1 : 0;
       if (!error) {
-        this.#storedAt = performance.now();
+        this.#storedAt = now();
         size = Math.min(2 * size, RECORDS_MAX);
       } else if (error instanceof UnavailableError) {
         for (const call of failed) call.isInDoubt ||= isInDoubt(error);
@@ -144,8 +143,8 @@ export class Producer {
 
   /** Fails the calls whose time ends before the next attempt, and waits for that. */
   async #backOff(failures: number, error: UnavailableError): Promise<void> {
-    const waitMs = backoffMs(failures, error);
-    const cutoff = performance.now() + waitMs - this.#transport.timeoutMs;
+    const waitMs = this.#transport.backoffMs(failures, error);
+    const cutoff = now() + waitMs - this.#transport.timeoutMs;
     // The wait behind requests that have succeeded does not count.
     const hasTime = (call: Call) => Math.max(call.beganAt, this.#storedAt) > cutoff;
     for (const call of this.#waiting) if (!hasTime(call)) call.reject(error);

@@ -1,13 +1,15 @@
-// Translates arguments to the server's JSON. The server checks their values.
+// Translates arguments to the server's JSON. The server checks their values, but for the outbox.
 import { randomUUID } from 'node:crypto';
-import { types } from 'node:util';
+import { inspect, types } from 'node:util';
 
 import { InvalidError, checkNames } from './errors.js';
+import type { Transaction } from './outbox.js';
+import { describeFlaw } from './value.js';
 
 /** A text with a unit, such as "90s" or "14d", or a number of milliseconds. */
 export type Duration = string | number;
 
-export interface AddOptions {
+export interface JobOptions {
   /**
    * Names the job for `cancel` and `get`. A recurring job needs it. A single job replaces the
    * earlier ones with this ID, unless they are running.
@@ -39,6 +41,18 @@ export interface AddOptions {
   idempotencyKey?: string | undefined;
 }
 
+export interface TransactionOptions {
+  /** Makes the call a part of this PostgreSQL transaction. `chronos outbox` must forward it. */
+  tx?: Transaction | undefined;
+}
+
+export interface AddOptions extends JobOptions, TransactionOptions {}
+
+export interface CancelOptions extends TransactionOptions {
+  /** The queue drops a cancellation whose key it has seen, so a repeated one spares a newer job. */
+  idempotencyKey?: string | undefined;
+}
+
 /** A job or a cancellation that is ready to be sent. */
 export interface Encoded {
   json: string;
@@ -47,7 +61,7 @@ export interface Encoded {
   hasOwnKey: boolean;
 }
 
-const OPTIONS: (keyof AddOptions)[] = [
+const JOB_OPTIONS: (keyof JobOptions)[] = [
   'id',
   'key',
   'headers',
@@ -65,10 +79,17 @@ const OPTIONS: (keyof AddOptions)[] = [
   'maxLateness',
   'idempotencyKey',
 ];
+const ADD_OPTIONS = [...JOB_OPTIONS, 'tx'];
 const RENAMED: Record<string, string> = { delay: 'in', at: 'due', deadline: 'expire' };
 const DURATIONS = new Set(
   'delay jitter every maxLateness backoff backoffMax lock deadLetterRetention'.split(' '),
 );
+
+const TIMES = new Set(['at', 'deadline', 'start', 'until']);
+const PLAIN_DURATION = /^(?=.)(\d+w)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?(\d+ms)?$|^\d+\.\d+(w|d|h|m|s)$/;
+const ISO_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
+/** A delay of this size is a Unix time. */
+const DELAY_MAX_MS = 1e12;
 
 export function durationText(duration: Duration): string {
   return typeof duration === 'number' ? `${Math.ceil(duration)}ms` : duration;
@@ -79,31 +100,51 @@ export function fieldsOf(options: object): Record<string, unknown> {
   const fields: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined) continue;
-    // JSON would turn these into null, and the job would run at once.
-    if (Number.isNaN(types.isDate(value) ? value.getTime() : value)) {
-      throw new InvalidError(`the option ${name} is ${value}; check how it is computed`);
-    }
+    checkValue(`the option ${name}`, value);
     const field = RENAMED[name] ?? name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
     fields[field] = DURATIONS.has(name) ? durationText(value) : value;
   }
   return fields;
 }
 
-/** The server stores a string as it is, so a value is sent as its JSON text. */
-function valueOf(data: unknown): { value: string } | { value_base64: string } {
-  if (types.isUint8Array(data)) return { value_base64: Buffer.from(data).toString('base64') };
+function checkValue(name: string, value: unknown): void {
+  let flaw: string | undefined;
   try {
-    const value: string | undefined = JSON.stringify(data);
-    if (value === undefined) throw new TypeError(`its type is ${typeof data}`);
-    return { value };
+    flaw = describeFlaw(name, value);
   } catch (cause) {
-    const advice = 'give a value that JSON.stringify accepts, or a Uint8Array';
-    throw new InvalidError(`the job's data is not JSON (${cause}); ${advice}`, { cause });
+    throw new InvalidError(`${name} cannot be read: ${cause}`, { cause });
   }
+  if (flaw) throw new InvalidError(flaw);
 }
 
-export function encodeJob(data: unknown, options: AddOptions): Encoded {
-  checkNames(options, OPTIONS, InvalidError);
+/** The server stores a string as it is, so a value is sent as its JSON text. */
+function valueField(data: unknown): string {
+  if (types.isUint8Array(data)) return `"value_base64":"${Buffer.from(data).toString('base64')}"`;
+  checkValue('data', data);
+  return `"value":${JSON.stringify(JSON.stringify(data))}`;
+}
+
+function field(name: string, value: unknown): string {
+  if (value === undefined) return '';
+  checkValue(`the option ${name}`, value);
+  return `,"${name}":${JSON.stringify(value)}`;
+}
+
+function encode(fields: string, id: string | undefined, ownKey: string | undefined): Encoded {
+  const hasOwnKey = ownKey !== undefined;
+  if (hasOwnKey) checkText('the option idempotencyKey', ownKey);
+  const key = hasOwnKey ? JSON.stringify(ownKey) : `"${randomUUID()}"`;
+  return { json: `{${fields},"idempotency_key":${key}}`, id, hasOwnKey };
+}
+
+function checkText(name: string, text: unknown): void {
+  if (typeof text === 'string' && text !== '') return;
+  throw new InvalidError(`${name} is ${inspect(text, { depth: 0 })}; give a string with content`);
+}
+
+/** Encodes the arguments of `add`, or with `batch` a job of `addMany`. */
+export function encodeJob(data: unknown, options: AddOptions, batch?: TransactionOptions): Encoded {
+  checkNames(options, batch ? JOB_OPTIONS : ADD_OPTIONS, InvalidError);
   if (types.isDate(options.delay)) {
     throw new InvalidError('delay is a Date; give a due time as the option at');
   }
@@ -111,19 +152,66 @@ export function encodeJob(data: unknown, options: AddOptions): Encoded {
     const why = 'without one, each start adds it again, and cancel() cannot name it';
     throw new InvalidError(`a recurring job needs the option id; ${why}`);
   }
-  const { key, headers, idempotencyKey, ...timing } = options;
+  const { key, headers, idempotencyKey, tx = batch?.tx, ...timing } = options;
   const schedule = fieldsOf(timing);
-  const json = JSON.stringify({
-    ...valueOf(data),
-    key,
-    headers,
-    idempotency_key: idempotencyKey ?? randomUUID(),
-    schedule: Object.keys(schedule).length > 0 ? schedule : undefined,
-  });
-  return { json, id: options.id, hasOwnKey: idempotencyKey !== undefined };
+  if (tx !== undefined) checkForOutbox({ key, headers, ...timing });
+  const hasSchedule = Object.keys(schedule).length > 0;
+  const fields =
+    valueField(data) +
+    field('key', key) +
+    field('headers', headers) +
+    (hasSchedule ? `,"schedule":${JSON.stringify(schedule)}` : '');
+  return encode(fields, options.id, idempotencyKey);
 }
 
-export function encodeCancellation(id: string): Encoded {
-  const json = JSON.stringify({ schedule: { cancel: id }, idempotency_key: randomUUID() });
-  return { json, id, hasOwnKey: false };
+export function encodeCancellation(id: string, options: CancelOptions): Encoded {
+  checkNames(options, ['idempotencyKey', 'tx'], InvalidError);
+  checkText('the ID', id);
+  return encode(`"schedule":{"cancel":${JSON.stringify(id)}}`, id, options.idempotencyKey);
+}
+
+/**
+ * The server sees a row of the outbox only after its commit, when nobody can be told of a mistake.
+ * So such a row may have only the plainest of the forms that the server takes.
+ */
+function checkForOutbox(options: JobOptions): void {
+  for (const [name, value] of Object.entries(options)) {
+    const wanted = value === undefined ? undefined : plainFormOf(name, value);
+    if (!wanted) continue;
+    const shown = name === 'headers' ? 'invalid' : inspect(value, { depth: 0 });
+    throw new InvalidError(`the option ${name} is ${shown}; with tx, give ${wanted}`);
+  }
+  if (options.delay !== undefined && options.at !== undefined) {
+    throw new InvalidError('the job has the options delay and at; give one');
+  }
+  if (options.cron !== undefined && options.every !== undefined) {
+    throw new InvalidError('the job has the options cron and every; give one');
+  }
+}
+
+/** Returns the form that an option should have, unless it has that. */
+function plainFormOf(name: string, value: unknown): string | false {
+  const isText = typeof value === 'string';
+  if (DURATIONS.has(name)) {
+    const isMs = typeof value === 'number' && Math.abs(value) < DELAY_MAX_MS;
+    const isPlain = isMs || (isText && PLAIN_DURATION.test(value));
+    return !isPlain && 'a duration such as "14d" or "1h30m", or its milliseconds';
+  }
+  if (TIMES.has(name)) {
+    const isIso = isText && ISO_TIME.test(value) && !Number.isNaN(Date.parse(value));
+    return !isIso && !types.isDate(value) && 'a Date, or a time such as "2030-01-31T09:00:00Z"';
+  }
+  switch (name) {
+    case 'count':
+      return !(Number.isSafeInteger(value) && Number(value) > 0) && 'a whole number from 1';
+    case 'overlap':
+      return !/^(allow|wait|skip)$/.test(String(value)) && 'allow, wait or skip';
+    case 'headers': {
+      const isObject = typeof value === 'object' && value && !Array.isArray(value);
+      const hasTexts = isObject && Object.values(value).every((one) => typeof one === 'string');
+      return !hasTexts && 'an object of strings';
+    }
+    default:
+      return !(isText && (value !== '' || name === 'key')) && 'a string with content';
+  }
 }

@@ -6,6 +6,7 @@ import { Client } from './client.js';
 import { ConfigError, checkNames } from './errors.js';
 import { type Duration, durationText } from './record.js';
 import { type ClientOptions, Transport } from './transport.js';
+import { checkNextTick, clearTimeout, setTimeout } from './waiting.js';
 
 export interface ServerOptions extends Pick<ClientOptions, 'logger'> {
   /** The server's program. The default is `chronos` on the PATH. */
@@ -46,6 +47,7 @@ process.once('exit', () => running.forEach((server) => server.kill()));
 /** Starts `chronos serve --dev` with its own ports, data and clock. */
 export async function startServer(options: ServerOptions = {}): Promise<TestServer> {
   checkNames(options, ['binary', 'args', 'logger'], ConfigError);
+  checkNextTick();
   const { binary = 'chronos', args = [], logger } = options;
   // The settings of a developer's own server must not reach this one.
   const env = Object.entries(process.env).filter(([name]) => !name.startsWith('CHRONOS_'));

@@ -1,7 +1,7 @@
 import * as http from 'node:http';
 import * as https from 'node:https';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { createSecureContext } from 'node:tls';
+import { URL } from 'node:url';
 
 import {
   ChronosError,
@@ -14,6 +14,8 @@ import {
   responseError,
 } from './errors.js';
 import { speaksKafka } from './kafka.js';
+import { patientLookup } from './lookup.js';
+import { type Latch, checkNextTick, clearTimeout, now, pause, setTimeout } from './waiting.js';
 
 export interface ClientOptions {
   user?: string | undefined;
@@ -41,7 +43,7 @@ export interface Request {
   body?: string;
   /** The time for one attempt. */
   limitMs?: number;
-  signal?: AbortSignal;
+  abort?: Latch | undefined;
 }
 
 /** A broker that takes longer than this is left for the next one. */
@@ -67,18 +69,6 @@ const SUCCESS_FIELDS: Record<string, string> = {
   defer: 'results',
   extend: 'results',
 };
-
-/** Returns the pause after a number of failures in a row. */
-export function backoffMs(failures: number, error: unknown): number {
-  const ceiling = Math.min(BACKOFF_MIN_MS * 2 ** (failures - 1), BACKOFF_MAX_MS);
-  const demanded = error instanceof ChronosError ? (error.retryAfterMs ?? 0) : 0;
-  return demanded + (ceiling * (1 + Math.random())) / 2;
-}
-
-/** Waits for the time or the signal, whichever comes first. */
-export function pause(ms: number, signal?: AbortSignal): Promise<void> {
-  return sleep(Math.max(ms, 0), undefined, { signal }).catch(() => {});
-}
 
 function parseUrl(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : undefined;
@@ -155,7 +145,9 @@ export class Transport {
   readonly timeoutMs: number;
   readonly #urls: string[];
   readonly #options: ClientOptions;
-  readonly #plain = new http.Agent({ keepAlive: true, timeout: IDLE_MS });
+  /** For each URL, when the wait ends that its last failure has asked for. */
+  readonly #freeAt: number[];
+  readonly #plain: http.Agent;
   readonly #secure: https.Agent;
   readonly #tls: TlsOptions;
   readonly #warnedAt = new Map<string, number>();
@@ -168,13 +160,16 @@ export class Transport {
   constructor(urls: readonly string[], options: ClientOptions) {
     if (urls.length === 0) throw new ConfigError('the list of URLs is empty; give at least one');
     this.#urls = urls.map(parseUrl);
+    this.#freeAt = urls.map(() => 0);
     checkNames(options, OPTIONS, ConfigError);
     this.#options = options;
     this.#authorization = fixedAuthorization(options);
     this.timeoutMs = options.timeoutMs ?? 30_000;
     if (!(this.timeoutMs > 0)) throw new ConfigError('timeoutMs must be a number above 0');
     this.#tls = tlsOptions(options);
-    this.#secure = new https.Agent({ keepAlive: true, timeout: IDLE_MS, ...this.#tls });
+    const pooling = { keepAlive: true, timeout: IDLE_MS, lookup: patientLookup() };
+    this.#plain = new http.Agent(pooling);
+    this.#secure = new https.Agent({ ...pooling, ...this.#tls });
   }
 
   log(message: string): void {
@@ -183,32 +178,42 @@ export class Transport {
 
   /** Logs a message unless it was logged recently. */
   warn(message: string): void {
-    const now = performance.now();
-    if (now - (this.#warnedAt.get(message) ?? -Infinity) < WARNING_PAUSE_MS) return;
+    if (now() - (this.#warnedAt.get(message) ?? -Infinity) < WARNING_PAUSE_MS) return;
     if (this.#warnedAt.size >= WARNINGS_MAX) this.#warnedAt.clear();
-    this.#warnedAt.set(message, now);
+    this.#warnedAt.set(message, now());
     this.log(message);
   }
 
-  /** Repeats a request while the server is unavailable, until the timeout or the signal. */
+  /** Returns the pause after a number of failures in a row, of which `error` is the last. */
+  backoffMs(failures: number, error: unknown): number {
+    const ceiling = Math.min(BACKOFF_MIN_MS * 2 ** (failures - 1), BACKOFF_MAX_MS);
+    const own = (ceiling * (1 + Math.random())) / 2;
+    if (!(error instanceof UnavailableError)) return own;
+    // A quota follows the user to each broker. Any other wait is only that of its URL.
+    const quotaMs = error.status === 429 ? (error.retryAfterMs ?? 0) : 0;
+    return own + Math.max(quotaMs, this.#freeAt[this.#current]! - now());
+  }
+
+  /** Repeats a request while the server is unavailable, until the timeout or its abort. */
   async call<R>(request: Request, timeoutMs = this.timeoutMs): Promise<R> {
-    const deadline = performance.now() + timeoutMs;
+    const deadline = now() + timeoutMs;
     for (let failures = 1; ; failures++) {
       try {
         return await this.attempt<R>(request);
       } catch (error) {
-        const waitMs = backoffMs(failures, error);
-        const isInTime = performance.now() + waitMs < deadline;
+        const waitMs = this.backoffMs(failures, error);
+        const isInTime = now() + waitMs < deadline;
         if (!(error instanceof UnavailableError) || !isInTime) throw error;
         this.warn(`${error.message}; trying again`);
-        await pause(waitMs, request.signal);
-        if (request.signal?.aborted) throw error;
+        await pause(waitMs, request.abort);
+        if (request.abort?.isSet) throw error;
       }
     }
   }
 
   /** Sends a request once, or twice if a token must be renewed. It throws only ChronosErrors. */
   async attempt<R>(request: Request, mayRenew = true): Promise<R> {
+    checkNextTick();
     const index = this.#current;
     const url = this.#urls[index]!;
     const authorization = this.#authorization ?? (await this.#authorize());
@@ -224,20 +229,27 @@ export class Transport {
         if (mayRenew) return this.attempt(request, false);
       }
       const blamesBroker = error instanceof UnavailableError || error instanceof ConfigError;
-      if (blamesBroker && index === this.#current && !request.signal?.aborted) {
-        this.#current = (index + 1) % this.#urls.length;
-      }
+      if (blamesBroker && !request.abort?.isSet) this.#leave(index, error);
       // Once a URL has worked, a strange response comes from a proxy whose server is away.
       if (error instanceof ConfigError && this.#hasSucceeded) {
         throw new UnavailableError(error.message, { cause: error.cause, status: error.status });
       }
-      const hasHungUp =
-        /^(ECONNRESET|EPIPE)$/.test(codeOf(error) ?? '') && !request.signal?.aborted;
+      const hasHungUp = /^(ECONNRESET|EPIPE)$/.test(codeOf(error) ?? '') && !request.abort?.isSet;
       if (hasHungUp && !this.#hasSucceeded && (await speaksKafka(url, this.#tls))) {
         throw kafkaPortError(url);
       }
       throw error;
     }
+  }
+
+  /** Moves on from a URL that has failed, to the next of those that are free first. */
+  #leave(index: number, error: ChronosError): void {
+    const time = now();
+    this.#freeAt[index] = time + (error.status === 429 ? 0 : (error.retryAfterMs ?? 0));
+    if (index !== this.#current) return;
+    const waitOf = (i: number) => Math.max(this.#freeAt[i]! - time, 0);
+    const rotation = this.#urls.map((_, i) => (index + 1 + i) % this.#urls.length);
+    this.#current = rotation.reduce((best, i) => (waitOf(i) < waitOf(best) ? i : best));
   }
 
   /** Gets a token, if the client has a function for that. Concurrent requests share the call. */
@@ -252,7 +264,7 @@ export class Transport {
   }
 
   #exchange(url: string, request: Request, authorization?: string) {
-    const { path, body, signal, limitMs = Math.min(ATTEMPT_MS, this.timeoutMs) } = request;
+    const { path, body, abort, limitMs = Math.min(ATTEMPT_MS, this.timeoutMs) } = request;
     const headers: http.OutgoingHttpHeaders = { 'User-Agent': `chronosdb-node (${process.pid})` };
     if (body !== undefined) headers['Content-Type'] = 'application/json';
     if (authorization) headers.Authorization = authorization;
@@ -260,7 +272,7 @@ export class Transport {
     const options = { method: body === undefined ? 'GET' : 'POST', headers, agent };
     let cleanUp = () => {};
     return new Promise<{ warnings?: string[] }>((resolve, reject) => {
-      signal?.throwIfAborted();
+      if (abort?.isSet) throw new Error('the request was aborted');
       const sent = (agent === this.#secure ? https : http).request(`${url}/v1/${path}`, options);
       const giveUp = () => sent.destroy(new Error('no response in time'));
       let timer = setTimeout(giveUp, limitMs);
@@ -272,10 +284,10 @@ export class Transport {
         clearTimeout(timer);
         timer = setTimeout(giveUp, HANG_UP_MS);
       };
-      signal?.addEventListener('abort', hangUp);
+      const forget = abort?.listen(hangUp);
       cleanUp = () => {
         clearTimeout(timer);
-        signal?.removeEventListener('abort', hangUp);
+        forget?.();
       };
       sent.on('error', reject).on('response', (response) => {
         let text = '';

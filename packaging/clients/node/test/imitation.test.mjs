@@ -1,5 +1,6 @@
 // Tests with an imitated server, for the responses and races that a real one seldom produces.
 import assert from 'node:assert/strict';
+import dns from 'node:dns';
 import { EventEmitter, once } from 'node:events';
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
@@ -11,7 +12,7 @@ import { AuthError, Client, ConfigError, InvalidError } from 'chronosdb';
 /**
  * @typedef {object} Call
  * @property {string} route
- * @property {{records?: {value: string}[], receipts?: string[], complete?: string[], max?: number}} body
+ * @property {{records?: {value: string}[], receipts?: string[], complete?: string[], max?: number, in?: string}} body
  * @property {import('node:http').IncomingMessage} request
  * @property {(body: object, status?: number, headers?: Record<string, string>) => void} respond
  */
@@ -55,7 +56,7 @@ const problem = (kind) => ({ type: `urn:chronosdb:problem:${kind}`, detail: kind
 /** @param {string[]} receipts */
 const polled = (...receipts) => ({
   lock_ms: 60_000,
-  jobs: receipts.map((receipt) => ({ receipt, id: receipt })),
+  jobs: receipts.map((receipt) => ({ receipt, id: receipt, topic: 'mails', offset: receipt })),
 });
 const DONE = { results: [{ result: 'done' }] };
 
@@ -72,6 +73,36 @@ test('calls share a request, and a retry repeats the failed records after Retry-
   assert.deepEqual(second.body.records, first.body.records?.slice(1));
   second.respond({ receipts: [{ duplicate: true }, { duplicate: false }] });
   assert.equal((await calls[1]).duplicate, false);
+});
+
+test("a URL's Retry-After holds only for that URL, and a quota's for all", async (t) => {
+  const [first, second] = [await imitate(t), await imitate(t)];
+  const queue = new Client([first.url, second.url], { logger: { warn() {} } }).queue('mails');
+  const added = queue.add(1);
+  (await first.next('records')).respond({}, 503, { 'Retry-After': '120' });
+  (await second.next('records')).respond({}, 503);
+  (await second.next('records')).respond({ receipts: [{}] });
+  await added;
+
+  const other = new Client([first.url, second.url], { logger: { warn() {} } }).queue('mails');
+  const throttled = assert.rejects(other.add(1), /UnavailableError: quota/);
+  (await first.next('records')).respond(problem('quota'), 429, { 'Retry-After': '120' });
+  await throttled;
+});
+
+test('a new connection does not wait for a lookup that hangs', async (t) => {
+  const { url, next } = await imitate(t);
+  const real = dns.lookup;
+  const lookup = t.mock.method(dns, 'lookup');
+  lookup.mock.mockImplementation(Object.assign(() => {}, real));
+  lookup.mock.mockImplementationOnce(real);
+  const queue = new Client(url.replace('127.0.0.1', 'localhost')).queue('mails');
+  for (const data of [1, 2, 3]) {
+    const added = queue.add(data);
+    (await next('records')).respond({ receipts: [{}] }, 200, { Connection: 'close' });
+    await added;
+  }
+  assert.equal(lookup.mock.callCount(), 2);
 });
 
 test('a refused retry leaves the outcome unknown', async (t) => {
@@ -193,6 +224,55 @@ test('a closing worker returns the jobs that were on their way', async (t) => {
   returned.respond(DONE);
   await closed;
   assert.equal(handler.mock.callCount(), 0);
+});
+
+test('a closed worker renews the lock of a handler that goes on, and returns the job after it', async (t) => {
+  const { queue, next } = await imitate(t);
+  const events = new EventEmitter();
+  const started = once(events, 'start');
+  const worker = queue.work(() => events.emit('start') && once(events, 'end'), { graceMs: 0 });
+  (await next('receive')).respond(polled('deaf'));
+  await started;
+  await worker.close();
+  const later = performance.now() + 6000;
+  t.mock.method(performance, 'now', () => later);
+  (await next('extend')).respond(DONE);
+  events.emit('end');
+  const returned = await next('defer');
+  assert.deepEqual(returned.body.receipts, ['deaf']);
+  returned.respond(DONE);
+});
+
+test('a job does not start beside its earlier attempt', async (t) => {
+  const { queue, next } = await imitate(t);
+  /** @type {import('chronosdb').Job[]} */
+  const jobs = [];
+  const events = new EventEmitter();
+  const worker = queue.work((job) => jobs.push(job) && once(events, 'end'), { concurrency: 2 });
+  (await next('receive')).respond(polled('a'));
+  const again = polled('a');
+  again.jobs[0].receipt = 'again';
+  (await next('receive')).respond(again);
+  const passed = await next('defer');
+  assert.deepEqual(passed.body, { in: '5s', receipts: ['again'] });
+  assert.deepEqual(
+    jobs.map((job) => job.signal.aborted),
+    [true],
+  );
+  const closed = worker.close();
+  passed.respond(DONE);
+  events.emit('end');
+  await closed;
+});
+
+test('a group that the server refuses ends the whole worker', async (t) => {
+  const { client, next } = await imitate(t);
+  const worker = client.work(['a', 'b'].map((name) => client.queue(name).handle(() => {})));
+  const [refused, other] = [await next('receive'), await next('receive')];
+  refused.respond(problem('forbidden'), 403);
+  await once(other.request.socket, 'end');
+  other.respond(polled());
+  await assert.rejects(worker.done, AuthError);
 });
 
 test('a job from a late response starts only if its lock is confirmed', async (t) => {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { type TestContext, test } from "node:test";
 
-import type { Queue } from "chronosdb";
+import { type Job, type Queue, RetryError } from "chronosdb";
 import { startServer } from "chronosdb/testing";
 
 const DAY_MS = 24 * 60 * 60 * 1000;
@@ -78,11 +78,10 @@ test("a failing job blocks only its account", async (t) => {
   await accounts.add("deposit", { key: "ann" }); // waits for her first job
   await accounts.add("open", { key: "bob" }); // does not wait
   // end
-  await accounts.declare({ backoff: "1h" });
   const tried: string[] = [];
   await accounts.drain((job) => {
     tried.push(`${job.key} ${job.data}`);
-    if (job.key === "ann") throw new Error("the ledger is busy");
+    if (job.key === "ann") throw new RetryError("the ledger is busy", "1h");
   });
   assert.deepEqual(tried.sort(), ["ann open", "bob open"]);
   await chronos.advance("2h");
@@ -109,6 +108,26 @@ test("a welcome mail is sent once, after a day", { timeout: 60_000 }, async (t) 
   assert.ok(at.getTime() - began.getTime() >= DAY_MS);
   await mails.add("ann@example.org", { idempotencyKey: "welcome-ann" });
   assert.deepEqual(await drained(mails), []);
+});
+
+test("one worker runs two queues within a hook", { timeout: 60_000 }, async (t) => {
+  const { client } = await start(t);
+  const [charges, mails] = [client.queue<number>("charges"), client.queue<string>("mails")];
+  await Promise.all([charges.declare(), mails.declare()]);
+  const spans: string[] = [];
+  const tracer = {
+    startSpan: ({ name }: { name: string }, run: () => unknown) => spans.push(name) && run(),
+  };
+  const charge = (job: Job<number>) => mails.add(`receipt ${job.data}`);
+  const send = () => void worker.close();
+  await charges.add(7);
+  // page queues/libraries.md
+  const worker = client.work([charges.handle(charge, { concurrency: 2 }), mails.handle(send)], {
+    around: (job, run) => tracer.startSpan({ name: job.topic }, run),
+  });
+  // end
+  await worker.done;
+  assert.deepEqual(spans, ["charges", "mails"]);
 });
 
 test("a worker without a library gets the job as JSON text", async (t) => {

@@ -1,7 +1,10 @@
 // Tests with a real server. integration/appclients has the scenarios that all workers share.
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { EventEmitter, once } from 'node:events';
 import { createRequire } from 'node:module';
 import { after, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import { BatchError, Client, ConfigError, Defer, InvalidError, RetryError } from 'chronosdb';
 import { startServer } from 'chronosdb/testing';
@@ -78,9 +81,9 @@ test('a declaration applies what has changed', async () => {
   await queue.declare({ attempts: 2, backoff: 60_000 });
   await queue.add(1);
   const fail = () => assert.fail('always');
-  assert.equal(await queue.drain(fail), 1);
+  await assert.rejects(queue.drain(fail), /always/);
   await chronos.advance('1m');
-  assert.equal(await queue.drain(fail), 1);
+  await assert.rejects(queue.drain(fail), /always/);
   assert.equal((await jobsOf('changed'))[0].state_name, 'dead');
 });
 
@@ -118,6 +121,219 @@ test('data and options arrive unchanged', async () => {
     twice.map((added) => added.duplicate),
     [false, true],
   );
+});
+
+test('a job has the value that it had when it was yielded', async () => {
+  const { queue } = await open('yielded');
+  function* mails() {
+    const data = { to: '' };
+    for (data.to of ['ann', 'bob']) yield { data };
+  }
+  await queue.addMany(mails());
+  assert.deepEqual(await drained(queue), [{ to: 'ann' }, { to: 'bob' }]);
+});
+
+test('a value that JSON would change is refused with its field', async () => {
+  const { queue } = await open('changed-values');
+  class Money {
+    currency = 'EUR';
+    #cents = 7;
+    get cents() {
+      return this.#cents;
+    }
+  }
+  const circle = { self: {} };
+  circle.self = circle;
+  const wrong = [
+    ...[NaN, -Infinity, 1n, Symbol(), () => {}, new Date('soon'), /a/, new Error('a'), new Money()],
+    ...[new Set([1]), new Map(), Promise.resolve(), new URLSearchParams('a=1'), Object(1)],
+    ...[Buffer.of(1), Float32Array.of(1), new ArrayBuffer(1), undefined, [1].values()],
+    Object.create({ inherited: 1 }),
+  ];
+  for (const value of wrong) {
+    const added = queue.add({ 'a b': { to: [0, value] } });
+    await assert.rejects(added, /^InvalidError: data\["a b"\]\.to\[1\] is .*; /);
+  }
+  await assert.rejects(queue.add(circle), /data\.self is circular/);
+  await assert.rejects(queue.add(Array(1)), /data\[0\] is undefined/);
+  // @ts-expect-error Headers are a plain object.
+  await assert.rejects(queue.add(1, { headers: new Map([['a', 'b']]) }), /option headers is .*Map/);
+  await assert.rejects(queue.add(1, { delay: Infinity }), /option delay is Infinity/);
+  assert.deepEqual(await drained(queue), []);
+
+  class Mail {
+    to = 'ann';
+    send() {}
+  }
+  await queue.add([new Mail(), new Date(0), new URL('a:b'), { note: undefined }, 2 ** 60, 1e21]);
+  const arrived = [{ to: 'ann' }, '1970-01-01T00:00:00.000Z', 'a:b', {}, 2 ** 60, 1e21];
+  assert.deepEqual(await drained(queue), [arrived]);
+});
+
+test('a number that JavaScript would round makes its job dead', async () => {
+  const { queue } = await open('numbers');
+  const kept = '["1234567890123456789\\"", 9007199254740992, 0.12345678901234567890, 1e+300]';
+  const texts = { kept, user: '{"a":[1,{"user":1234567890123456789}]}', huge: '1e400' };
+  await queue.addMany(Object.entries(texts).map(([id, text]) => ({ id, data: Buffer.from(text) })));
+  /** @type {unknown[]} */
+  const data = [];
+  assert.equal(await queue.drain((job) => data.push(job.data)), 3);
+  assert.deepEqual(data, [JSON.parse(kept)]);
+  const [user, huge] = [await queue.get('user'), await queue.get('huge')];
+  assert.deepEqual([user?.state, huge?.state], ['dead', 'dead']);
+  assert.match(String(user?.failure), /job\.data\.a\[1\]\.user is 1234567890123456789, .*job\.raw/);
+});
+
+test('a repeated cancellation with a key spares the newer job', async () => {
+  const { queue } = await open('webhook');
+  await queue.add('monthly', { id: 'a', delay: '1m' });
+  for (const _ of [1, 2]) {
+    await queue.cancel('a', { idempotencyKey: 'cancel-1' });
+    await queue.add('yearly', { id: 'a', delay: '1m', idempotencyKey: 'add-1' });
+  }
+  // @ts-expect-error The option is idempotencyKey.
+  await assert.rejects(queue.cancel('a', { key: 'k' }), /unknown option key/);
+  await chronos.advance('1m');
+  assert.deepEqual(await drained(queue), ['yearly']);
+});
+
+test('a job is completed only if its handler has run to its end', async () => {
+  const { queue } = await open('ends');
+  async function* generator() {}
+  const broken = () => nextTurn().then(() => assert.fail('broken'));
+  assert.throws(() => queue.work(generator), /InvalidError: the handler is a generator/);
+  /** @type {[import('chronosdb').Handler, import('chronosdb').Around | undefined, RegExp][]} */
+  const cases = [
+    [() => generator(), undefined, /returned a generator/],
+    [() => [1, 2].map(broken), undefined, /broken/],
+    [broken, () => {}, /has not called run/],
+    [broken, (_, run) => void run(), /broken/],
+    [broken, (_, run) => run().catch(() => {}), /broken/],
+    [() => nextTurn(), (_, run) => Promise.all([run(), run()]), /twice at once/],
+    [() => {}, (_, run) => run().then(() => assert.fail('no commit')), /no commit/],
+  ];
+  for (const [handler, around, cause] of cases) {
+    await queue.add(1, { id: 'a' });
+    await assert.rejects(queue.drain(handler, { around }), cause);
+    const status = await queue.get('a');
+    assert.equal(status?.state, 'retrying');
+    assert.match(String(status?.failure), cause);
+  }
+  await queue.add(1, { id: 'a' });
+  let runs = 0;
+  await queue.drain(() => assert.ok(runs++), { around: (_, run) => run().catch(run) });
+  assert.equal((await queue.get('a'))?.state, 'completed');
+});
+
+test("a job sees its hook's context, and none of another job", async () => {
+  const { queue } = await open('contexts');
+  await queue.addMany(['now', null, 'later', null].map((data) => ({ data })));
+  const [customer, span] = [new AsyncLocalStorage(), new AsyncLocalStorage()];
+  /** @type {unknown[]} */
+  const seen = [];
+  /** @param {import('chronosdb').Job} job */
+  async function handle({ data }) {
+    if (seen.push(customer.getStore()) === 4) void worker.close();
+    if (data === 'later') await nextTurn();
+    if (data) customer.enterWith(data);
+  }
+  const worker = queue.work(handle);
+  await worker.done;
+  assert.deepEqual(seen, Array(4).fill(undefined));
+  await queue.add('own');
+  /** @type {import('chronosdb').Around} */
+  const around = (job, run) => span.run(job.data, run);
+  assert.equal(await queue.drain(() => assert.equal(span.getStore(), 'own'), { around }), 1);
+});
+
+test('a busy queue leaves the slots of another, and both close together', async () => {
+  const { client, queue: exports } = await open('exports');
+  const charges = client.queue('charges');
+  await charges.declare();
+  await exports.addMany([1, 2].map((data) => ({ data })));
+  const events = new EventEmitter();
+  /** @type {string[]} */
+  const started = [];
+  const worker = client.work(
+    [
+      exports.handle(() => Promise.all([once(events, 'charged'), charges.add(7)])),
+      charges.handle(() => {
+        void worker.close();
+        events.emit('charged');
+      }),
+    ],
+    { around: (job, run) => started.push(`${job.topic} ${job.data}`) && run() },
+  );
+  await worker.done;
+  assert.deepEqual(started, ['exports 1', 'charges 7']);
+  assert.deepEqual(await drained(exports), [2]);
+  assert.deepEqual(await drained(charges), []);
+});
+
+test("within a group, a job reaches only its own queue's handler", async () => {
+  const { client, queue: audits, log } = await open('audits');
+  const [sms, push] = ['sms', 'push'].map((name) => client.queue(name, { group: 'notify' }));
+  for (const queue of [sms, push]) await queue.declare({ partitions: 1 });
+  /** @type {string[]} */
+  const ran = [];
+  const handlers = [
+    audits.handle((job) => ran.push(`audit ${job.data}`)),
+    sms.handle((job) => ran.push(`sms ${job.data}`) && push.add(2)),
+    push.handle((job) => ran.push(`push ${job.data}`) && audits.add(3)),
+  ];
+  await sms.add(1);
+  assert.equal(await client.drain(handlers), 3);
+  assert.deepEqual(ran, ['sms 1', 'push 2', 'audit 3']);
+
+  await push.add(4);
+  await assert.rejects(client.drain([handlers[1]]), /InvalidError: the queue push .* no handler/);
+  const worker = client.work([handlers[1]]);
+  while (log.length === 0) await sms.get('none');
+  await worker.close();
+  assert.match(log.join(), /the queue push .* no handler/);
+  await chronos.advance('1m');
+  /** @type {number[]} */
+  const attempts = [];
+  await push.drain((job) => attempts.push(job.attempt));
+  assert.deepEqual([ran.length, attempts], [3, [1]]);
+
+  assert.throws(() => client.work([handlers[1], handlers[1]]), /sms has two handlers/);
+  assert.throws(() => chronos.client.work(handlers), /another client/);
+  // @ts-expect-error The queue lacks its handler.
+  assert.throws(() => client.work([sms]), /give a list of queues with their handlers/);
+});
+
+test('with tx, a call inserts rows that the server takes, or refuses all of them', async (t) => {
+  const { queue } = await open('outbox');
+  const query = t.mock.fn(async (/** @type {string} */ _, /** @type {unknown[]} */ _values) => {});
+  const tx = { query, escapeLiteral: String };
+  /** @type {object[]} */
+  const wrong = [{ delay: '14 dayz' }, { delay: '14' }, { delay: Date.now() }, { at: 'soon' }];
+  for (const options of [...wrong, { id: 7 }, { key: null }, { headers: { a: 1 } }, { tx }]) {
+    const added = queue.addMany([{ data: 1 }, { data: 2, ...options }], { tx });
+    await assert.rejects(added, new RegExp(`index 1 is invalid: .*option ${Object.keys(options)}`));
+  }
+  // @ts-expect-error This is a pool.
+  await assert.rejects(queue.add(1, { tx: { query } }), /InvalidError: .*a pool would/);
+  // @ts-expect-error The transaction is missing.
+  await assert.rejects(queue.cancel('a', { tx: null }), /InvalidError: tx must be/);
+  assert.equal(query.mock.callCount(), 0);
+
+  await queue.add(1, { id: 'a', delay: '1h30m', tx });
+  await queue.addMany([{ data: 2, id: 'b', delay: 60_000 }, { data: 3 }], { tx });
+  await queue.cancel('b', { tx });
+  assert.equal(await queue.get('a'), undefined);
+  for (const call of query.mock.calls) {
+    const [name, records] = /** @type {[string, string[]]} */ (call.arguments[1]);
+    const response = await fetch(`${chronos.url}/v1/queues/${name}/records`, {
+      method: 'POST',
+      headers: { 'Content-Type': 'application/json' },
+      body: `{"records":[${records}]}`,
+    });
+    assert.equal(response.status, 200);
+  }
+  await chronos.advance('2h');
+  assert.deepEqual(await drained(queue), [3, 1]);
 });
 
 test('an invalid job fails only its own call', async () => {
@@ -195,7 +411,9 @@ test('a failure keeps its cause, and fails only its own job', async () => {
     if (data === 'defer') throw new Defer('30d');
     if (data === 'retry') throw new RetryError('later', '5h');
   }
-  assert.equal(await queue.drain(sendMail), 5);
+  await assert.rejects(queue.drain(sendMail), /outer/);
+  await assert.rejects(queue.drain(sendMail), /delay is invalid/);
+  assert.equal(await queue.drain(sendMail), 2);
   const failures = (await jobsOf('failures'))
     .map((job) => `${job.state_name} ${job.failure}`)
     .sort();
@@ -215,7 +433,7 @@ test("a failure's reason has its causes, but not the fields of its error", async
   await queue.add(1, { id: 'a' });
   const refusal = Object.assign(new Error('status 500'), { headers: { Authorization: 'secret' } });
   refusal.cause = refusal;
-  await queue.drain(() => Promise.reject(new AggregateError([refusal], 'no host')));
+  await assert.rejects(queue.drain(() => Promise.reject(new AggregateError([refusal], 'no host'))));
   const failure = (await queue.get('a'))?.failure;
   assert.match(String(failure), /^AggregateError: no host.*Caused by: Error: status 500/s);
   assert.doesNotMatch(`${failure} ${log}`, /secret/);
@@ -227,7 +445,7 @@ test('a very long reason keeps both of its ends', async () => {
   // Both cuts split a surrogate pair.
   const error = new Error(`body${'😀'.repeat(50_000)}`, { cause: 'disks full' });
   error.stack = '';
-  await queue.drain(() => Promise.reject(error));
+  await assert.rejects(queue.drain(() => Promise.reject(error)));
   assert.match(
     String((await queue.get('a'))?.failure),
     /^Error: body😀.*Caused by: 'disks full'$/s,
@@ -263,10 +481,11 @@ test('a failure belongs to the job that the state describes', async () => {
     const { queue } = await open(`spared-${isSpared}`);
     const replace = () => queue.add(2, { id: 'a', delay: '1m' });
     await queue.add(1, { id: 'a' });
-    await queue.drain(async () => {
+    const failed = queue.drain(async () => {
       if (isSpared) await replace();
       assert.fail('old');
     });
+    await assert.rejects(failed, /old/);
     if (!isSpared) await replace();
     assert.equal(Boolean((await queue.get('a'))?.failure), isSpared);
     await chronos.advance('1m');

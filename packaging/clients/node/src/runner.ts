@@ -1,0 +1,334 @@
+import { AsyncResource } from 'node:async_hooks';
+
+import {
+  AuthError,
+  type ChronosError,
+  InvalidError,
+  NotFoundError,
+  UnavailableError,
+} from './errors.js';
+import { type Around, type Group, runToEnd } from './handling.js';
+import {
+  Attempt,
+  Defer,
+  FinalError,
+  type Handler,
+  type Received,
+  RetryError,
+  reasonOf,
+} from './job.js';
+import { Locks, type Settled } from './locks.js';
+import { durationText } from './record.js';
+import { ATTEMPT_MS, type Transport } from './transport.js';
+import {
+  Latch,
+  TIMER_MAX_MS,
+  clearTimeout,
+  nextTurn,
+  now,
+  pause,
+  setImmediate,
+  setTimeout,
+} from './waiting.js';
+
+interface Settings {
+  graceMs: number;
+  around: Around | undefined;
+}
+
+interface Polled {
+  jobs: Received[];
+  lock_ms: number;
+  results?: Settled[];
+}
+
+const IDLE_WAIT_MS = 20_000;
+/** The results of completions come when their poll ends, so that one waits only briefly. */
+const CARRYING_WAIT_MS = 1000;
+/** After the grace period, handlers get this time to stop, and then the reports get theirs. */
+const STOP_MS = 1000;
+const LAST_REPORTS_MS = 5000;
+const REASON_CHARACTERS_MAX = 65_536;
+/** How long a job is put off that this worker cannot start. */
+const PASS_ON = '5s';
+
+/**
+ * Runs the jobs of one group, with one poll at a time.
+ *
+ * A job has a slot from its arrival until the server has its outcome, or until a poll carries its
+ * completion. If that poll fails, the job takes its slot again. The slots thus bound all state.
+ */
+export class Runner {
+  readonly #transport: Transport;
+  readonly #path: string;
+  readonly #group: Group;
+  readonly #settings: Settings;
+  readonly #locks: Locks;
+  /** The asynchronous context in which the worker was started. Each job gets a copy. */
+  readonly #context = new AsyncResource('ChronosWorker');
+  readonly #closing = new Latch();
+  readonly #abandoned = new Latch();
+  /** By their positions. */
+  readonly #running = new Map<string, Attempt>();
+  /** The completions that no request has taken yet. */
+  readonly #completed: Attempt[] = [];
+  /** The number of jobs whose outcomes are in requests other than the poll. */
+  #reporting = 0;
+  /** Whether the next poll is sent as soon as a slot is free, and so can carry the completions. */
+  #isPollNext = true;
+  /** Ends the current wait of #until. */
+  #wake = () => {};
+
+  /** The first failure that a handler has not asked for. `runNext` throws it. */
+  #unexpected?: { error: unknown };
+
+  constructor(transport: Transport, group: Group, settings: Settings) {
+    this.#transport = transport;
+    this.#path = `queues/${encodeURIComponent(group.name)}`;
+    this.#group = group;
+    this.#settings = settings;
+    this.#locks = new Locks(transport, this.#path);
+  }
+
+  /** Ends `pollUntilClosed`. */
+  close(): void {
+    this.#closing.set();
+    this.#wake();
+  }
+
+  /** Runs one job if one is ready, reports its outcome, and returns the number of jobs. */
+  async runNext(): Promise<number> {
+    this.#isPollNext = false;
+    const sentAt = now();
+    const request = { path: `${this.#path}/receive`, body: '{}' };
+    const polled = await this.#transport.call<Polled>(request);
+    const [job] = polled.jobs;
+    if (!job) return 0;
+    if (!this.#handlerOf(job)) {
+      await this.#report('defer', [new Attempt(job)]);
+      throw new InvalidError(this.#describeUnhandled(job));
+    }
+    this.#start(polled, sentAt);
+    await this.#until(() => this.#running.size === 0);
+    await this.#until(() => this.#isReported(), this.#transport.timeoutMs);
+    if (this.#unexpected) throw this.#unexpected.error;
+    return 1;
+  }
+
+  async pollUntilClosed(): Promise<void> {
+    const closing = this.#closing;
+    let failures = 0;
+    let hasPolled = false;
+    for (;;) {
+      this.#isPollNext = true;
+      await this.#until(() => this.#freeSlots() > 0 || closing.isSet);
+      await nextTurn(); // The jobs that end together share a poll.
+      this.#isPollNext = false;
+      if (closing.isSet) return;
+      try {
+        await this.#poll();
+        failures = 0;
+        hasPolled = true;
+      } catch (error) {
+        if (closing.isSet) return;
+        // A queue that is being created, or a user with too many polls, gets 409.
+        const isWaiting = error instanceof NotFoundError || (error as ChronosError).status === 409;
+        const mayPass = hasPolled || isWaiting || error instanceof UnavailableError;
+        if (!mayPass || error instanceof AuthError) throw error;
+        this.#transport.warn(`${(error as Error).message}; trying again`);
+        await pause(this.#transport.backoffMs(++failures, error), closing);
+      }
+    }
+  }
+
+  #freeSlots(): number {
+    return this.#group.slots - this.#running.size - this.#reporting;
+  }
+
+  #isReported(): boolean {
+    return this.#completed.length + this.#reporting === 0;
+  }
+
+  async #poll(): Promise<void> {
+    const closing = this.#closing;
+    const carried = this.#completed.splice(0);
+    const waitMs = carried.length > 0 ? CARRYING_WAIT_MS : IDLE_WAIT_MS;
+    const complete = carried.map((job) => job.receipt);
+    const body = JSON.stringify({ max: this.#freeSlots(), wait: `${waitMs}ms`, complete });
+    const sentAt = now();
+    let polled: Polled;
+    try {
+      const limitMs = waitMs + ATTEMPT_MS;
+      const request = { path: `${this.#path}/receive`, body, limitMs, abort: closing };
+      polled = await this.#transport.attempt<Polled>(request);
+    } catch (error) {
+      void this.#report('complete', carried);
+      throw error;
+    }
+    this.#checkResults(carried, polled.results);
+    if (closing.isSet) {
+      const unwanted = polled.jobs.map((job) => new Attempt(job));
+      return void this.#report('defer', unwanted);
+    }
+    this.#isPollNext = true;
+    if (polled.jobs.length > 0) this.#start(polled, sentAt);
+  }
+
+  #handlerOf({ topic }: { topic: string }): Handler | undefined {
+    return this.#group.handlers.get(topic) ?? this.#group.handlers.get(undefined);
+  }
+
+  #describeUnhandled({ topic }: { topic: string }): string {
+    const advice = 'give it a handler, or a group of its own';
+    return `the queue ${topic} of the group ${this.#group.name} has no handler here; ${advice}`;
+  }
+
+  #start(polled: Polled, sentAt: number): void {
+    const jobs: Attempt[] = [];
+    const passed: Attempt[] = [];
+    for (const received of polled.jobs) {
+      const job = new Attempt(received);
+      (this.#admit(job) ? jobs : passed).push(job);
+    }
+    void this.#report('defer', passed, { in: PASS_ON });
+    if (jobs.length === 0) return;
+    void this.#locks.hold(jobs, polled.lock_ms, sentAt).then(() => {
+      for (const job of jobs) this.#context.runInAsyncScope(this.#runApart, this, job);
+    });
+  }
+
+  /** Gives a job its slot, unless this worker must not run it now. */
+  #admit(job: Attempt): boolean {
+    if (!this.#handlerOf(job)) {
+      this.#transport.warn(`${this.#describeUnhandled(job)}. Its jobs are put off`);
+      return false;
+    }
+    const earlier = this.#running.get(job.position);
+    if (earlier) {
+      this.#locks.lose(earlier);
+      return false;
+    }
+    this.#running.set(job.position, job);
+    return true;
+  }
+
+  /** What a handler sets with AsyncLocalStorage's enterWith stays in the job's own resource. */
+  #runApart(job: Attempt): void {
+    const resource = new AsyncResource('ChronosJob', { requireManualDestroy: true });
+    void resource.runInAsyncScope(this.#run, this, job, resource);
+  }
+
+  async #run(job: Attempt, resource: AsyncResource): Promise<void> {
+    let failure: { error: unknown } | undefined;
+    this.#locks.check(job); // An earlier handler may have blocked the event loop.
+    try {
+      if (!job.stopped) await runToEnd(this.#handlerOf(job)!, job, this.#settings.around);
+    } catch (error) {
+      failure = { error };
+    }
+    resource.emitDestroy();
+    this.#locks.release(job);
+    this.#running.delete(job.position);
+    if (job.stopped === 'interrupted') {
+      // The handler may have returned without doing its work. The server drops a cancelled job.
+      void this.#report('defer', [job]);
+    } else if (job.stopped !== 'lost') {
+      if (failure) this.#fail(job, failure.error);
+      else this.#complete(job);
+    }
+    this.#wake();
+  }
+
+  #complete(job: Attempt): void {
+    this.#completed.push(job);
+    if (this.#isPollNext || this.#completed.length > 1) return;
+    setImmediate(() => {
+      if (!this.#isPollNext) void this.#report('complete', this.#completed.splice(0));
+    });
+  }
+
+  #fail(job: Attempt, error: unknown): void {
+    if (error instanceof Defer)
+      return void this.#report('defer', [job], { in: durationText(error.delay) });
+    const isAsked = error instanceof RetryError || error instanceof FinalError;
+    if (!isAsked) this.#unexpected ??= { error };
+    let reason = reasonOf(error);
+    if (reason.length > REASON_CHARACTERS_MAX) {
+      const half = REASON_CHARACTERS_MAX / 2; // The stack and the causes follow a long message.
+      reason = `${reason.slice(0, half)}…${reason.slice(1 - half)}`;
+    }
+    // The round trip replaces halves of surrogate pairs, which are not valid in JSON.
+    reason = Buffer.from(reason).toString();
+    this.#transport.log(`attempt ${job.attempt} of ${job} has failed: ${reason}`);
+    const retry_in = error instanceof RetryError ? durationText(error.delay) : undefined;
+    void this.#report('fail', [job], { reason, retry_in, final: error instanceof FinalError });
+  }
+
+  /** Sends the outcome of jobs until the server has it, or the worker has closed. */
+  async #report(
+    route: 'complete' | 'fail' | 'defer',
+    jobs: Attempt[],
+    fields: { in?: string; retry_in?: string; reason?: string; final?: boolean } = {},
+  ): Promise<void> {
+    if (jobs.length === 0) return;
+    this.#reporting += jobs.length;
+    try {
+      const body = JSON.stringify({ ...fields, receipts: jobs.map((job) => job.receipt) });
+      // The handler of a closed worker must not keep the process alive while the server is away.
+      const isLate = this.#abandoned.isSet;
+      const abort = isLate ? undefined : this.#abandoned;
+      const request = { path: `${this.#path}/${route}`, body, limitMs: ATTEMPT_MS, abort };
+      const timeoutMs = isLate ? LAST_REPORTS_MS : Infinity;
+      const { results } = await this.#transport.call<{ results: Settled[] }>(request, timeoutMs);
+      if (route === 'complete') this.#checkResults(jobs, results);
+    } catch (error) {
+      const hasDelay = (fields.in ?? fields.retry_in) !== undefined;
+      if (hasDelay && error instanceof InvalidError) {
+        this.#fail(jobs[0]!, new Error(`the handler's delay is invalid: ${error.message}`));
+      } else {
+        const effect = 'it runs again when its lock has expired';
+        this.#transport.log(
+          `cannot ${route} ${jobs.join(', ')}: ${(error as Error).message}; ${effect}`,
+        );
+      }
+    }
+    this.#reporting -= jobs.length;
+    this.#wake();
+  }
+
+  #checkResults(completed: Attempt[], results: Settled[] = []): void {
+    for (const [i, { result }] of results.entries()) {
+      if (result !== 'lost') continue;
+      this.#transport.log(`${completed[i]} has ended after its lock was lost, so it may run again`);
+    }
+  }
+
+  /** Gives the running jobs their grace period, and sends the last outcomes. */
+  async finish(): Promise<void> {
+    void this.#report('complete', this.#completed.splice(0));
+    await this.#until(() => this.#running.size === 0, this.#settings.graceMs);
+    for (const job of this.#running.values()) job.stop('interrupted', 'the worker is closing');
+    await this.#until(() => this.#running.size === 0, STOP_MS);
+    // Another worker would run a returned job beside its handler, so the renewals go on.
+    for (const job of this.#running.values()) {
+      this.#transport.log(`${job} ignores its signal, and stays locked until its handler ends`);
+    }
+    this.#locks.close();
+    await this.#until(() => this.#isReported(), LAST_REPORTS_MS);
+    this.#abandoned.set();
+    await this.#until(() => this.#isReported());
+  }
+
+  /** Waits until the condition holds, or the time is over. Only one caller waits at a time. */
+  async #until(condition: () => boolean, limitMs?: number): Promise<void> {
+    if (condition()) return;
+    let timer: NodeJS.Timeout | undefined;
+    await new Promise<void>((resolve) => {
+      if (limitMs !== undefined) timer = setTimeout(resolve, Math.min(limitMs, TIMER_MAX_MS));
+      this.#wake = () => {
+        if (condition()) resolve();
+      };
+    });
+    clearTimeout(timer);
+  }
+}
