@@ -2,20 +2,17 @@ package main
 
 import (
 	"cmp"
-	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/monitor"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
@@ -35,8 +32,6 @@ ChronosDB waits for the relay from the first record with a schedule ID on.
 
 The relay creates the missing topics, and stores its positions in the clusters. Further instances with
 the same arguments stand by. See docs/kafka/beside.md.`
-
-const relayHTTPTimeout = 10 * time.Second
 
 // relayFlags are the flags that are not fields of relay.Options.
 type relayFlags struct {
@@ -86,7 +81,7 @@ func newRelay(c clock.Clock) *cobra.Command {
 		"keep each record's partition number, instead of hashing its key as Java's producer does")
 	f.BoolVar(&o.AtLeastOnce, "at-least-once", false,
 		"use no transactions in --kafka or --to, so a failure can repeat records")
-	f.Var(flagvalue.Address(&r.httpAddr), "http-addr", "serve /health and /metrics at this address")
+	monitor.AddFlag(f, &r.httpAddr)
 	f.Var(flagvalue.Text(&o.Name, "prefix"), "name",
 		"prefix of the position topics, groups and transactional IDs; a new one has no positions")
 	f.Var(flagvalue.Text(&r.start, "time"), "start",
@@ -210,18 +205,5 @@ func parseRoutes(args []string, o *relay.Options) (routes []relay.Route, _ error
 func runRelay(cmd *cobra.Command, r *relay.Relay, httpAddr string, logger *zap.Logger) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	if httpAddr != "" {
-		listener, err := net.Listen("tcp", httpAddr)
-		if err != nil {
-			return fmt.Errorf("%w; choose another --http-addr", err)
-		}
-		server := &http.Server{
-			Handler: r.Handler(), ReadTimeout: relayHTTPTimeout, WriteTimeout: relayHTTPTimeout,
-		}
-		defer server.Close()
-		// The goroutine ends when the server is closed.
-		go func() { _ = server.Serve(listener) }()
-		logger.Info("serving /health and /metrics", zap.Stringer("address", listener.Addr()))
-	}
-	return r.Run(ctx)
+	return monitor.Serve(httpAddr, r.Handler(), logger, func() error { return r.Run(ctx) })
 }

@@ -1,34 +1,22 @@
 package relay
 
 import (
-	"encoding/json"
 	"net/http"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/monitor"
 )
 
 // Handler serves /health and /metrics. Health has the status 503 while a route is starting or has a
 // problem.
 func (r *Relay) Handler() http.Handler {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(prometheus.CollectorFunc(r.collect),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
+	return monitor.Handler(prometheus.CollectorFunc(r.collect), func() (map[string]any, bool) {
 		routes := r.Reports()
-		isWell := !slices.ContainsFunc(routes,
+		return map[string]any{"routes": routes}, !slices.ContainsFunc(routes,
 			func(r Report) bool { return r.Role == Starting || len(r.Problems) > 0 })
-		w.Header().Set("Content-Type", "application/json")
-		if !isWell {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-		_ = json.NewEncoder(w).Encode(map[string]any{"ok": isWell, "routes": routes}) // The client left.
 	})
-	return mux
 }
 
 func (r *Relay) collect(out chan<- prometheus.Metric) {
