@@ -115,6 +115,14 @@ func (p *Process) Kill() {
 	<-p.exited
 }
 
+// Freeze sends SIGSTOP, and waits until all threads have stopped.
+func (p *Process) Freeze() error {
+	if err := p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		return fmt.Errorf("send SIGSTOP: %w", err)
+	}
+	return Eventually(time.Minute, func() error { return checkStopped(p.Pid()) })
+}
+
 // Stop sends SIGTERM and waits for the program to exit with its StopCode.
 func (p *Process) Stop() error {
 	select {

@@ -192,10 +192,9 @@ func (s *Server) Stop() {
 // for some milliseconds after the signal.
 func (s *Server) Pause() {
 	s.tb.Helper()
-	s.signal(syscall.SIGSTOP)
+	s.mustBeUp()
 	s.isPaused = true
-	pid := s.process.cmd.Process.Pid
-	if err := Eventually(time.Minute, func() error { return checkStopped(pid) }); err != nil {
+	if err := s.process.Freeze(); err != nil {
 		s.tb.Fatalf("freeze the server: %v", err)
 	}
 }

@@ -32,7 +32,7 @@ func TestScheduledOutbox(t *testing.T) {
 		writeFile(t, t.TempDir(), "connect.properties", settings+quickConnect))
 	tr.await("Connect has started", func() error { return o.rest(http.MethodGet, "/health", nil) })
 	run(t, snippet(t, "   # Create the connector",
-		"127.0.0.1:8083", o.restAddr, "postgres.example.org", o.db.host, "5432", o.db.port), "sh", "-e")
+		"127.0.0.1:8083", o.restAddr, "postgres.example.org", o.db.Host, "5432", o.db.Port), "sh", "-e")
 	tr.await("Debezium is streaming", func() error {
 		if state := o.db.sql(snippet(t, "   -- Is the connector streaming?")); state != "streaming" {
 			return fmt.Errorf("the query returns %q", state)
@@ -48,7 +48,7 @@ func TestScheduledOutbox(t *testing.T) {
 // outbox is the pipeline from PostgreSQL through Debezium.
 type outbox struct {
 	t        *testing.T
-	db       *postgres
+	db       *database
 	restAddr string
 	worker   *harness.Process
 }
