@@ -20,7 +20,7 @@ const (
 	logSampleEvery = 100
 )
 
-// processLog is the log of a server or a relay.
+// processLog is the log of a server, a relay or an outbox's forwarder.
 type processLog struct {
 	logger *zap.Logger
 	levels *loglevel.Levels

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/outbox"
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/metrics"
@@ -237,9 +238,14 @@ func metricsPage() string {
 		rows = append(rows, markdownRow(markdownCode(name), kind, markdownText(help)))
 	})
 	slices.Sort(rows)
+	forwarder := "\n## The outbox\n\n[`chronos outbox`](../operate/outbox.md) serves these at its `--http-addr`. " +
+		"Those of the table are absent while the database is away.\n" + markdownTable("metric", "kind", "meaning")
+	for _, m := range outbox.Metrics {
+		forwarder += markdownRow(markdownCode(m.Name), strings.ToLower(m.Kind.ToDTO().String()), markdownText(m.Help))
+	}
 	return "# Metrics\n\n`/metrics` serves these metrics, and those of the Go runtime and the process. " +
 		"[Alert rules and a dashboard](../operate/run.md#alerts-and-dashboard) use them.\n" +
-		markdownTable("metric", "kind", "meaning") + strings.Join(rows, "")
+		markdownTable("metric", "kind", "meaning") + strings.Join(rows, "") + forwarder
 }
 
 // routesPage groups the routes by the first part of their paths, in the order of the OpenAPI document.

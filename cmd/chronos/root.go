@@ -59,7 +59,7 @@ func newRoot() *cobra.Command {
 	topic := commands.NewTopic(c)
 	topic.AddCommand(backup.NewTopicRestore(c))
 	group("Topics and consumers", topic, commands.NewGroup(c), commands.NewTxn(c), newRelay(c))
-	group("Job queues", queue.New(c), queue.NewShare(c))
+	group("Job queues", queue.New(c), queue.NewShare(c), newOutbox(c))
 	group("Operations", apply.New(c), cluster.New(c), backup.New(c), backup.NewRestore(c),
 		commands.NewClock(c))
 	group("Diagnostics", doctor.New(c), healthcheck.New(), logtool.New(), bench.New(c))

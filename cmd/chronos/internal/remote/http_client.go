@@ -228,6 +228,9 @@ func (c *HTTPClient) Download(ctx context.Context, path string, dst []byte) ([]b
 // Batches is a body that Call sends as it is.
 type Batches []byte
 
+// JSON is a body that is already encoded. A json.RawMessage would be escaped again.
+type JSON []byte
+
 // encodeBody returns the body of a request, and its media type.
 func encodeBody(body any) (_ io.Reader, mediaType string, _ error) {
 	switch body := body.(type) {
@@ -235,6 +238,8 @@ func encodeBody(body any) (_ io.Reader, mediaType string, _ error) {
 		return http.NoBody, "", nil
 	case Batches:
 		return bytes.NewReader(body), httpapi.BatchesMediaType, nil
+	case JSON:
+		return bytes.NewReader(body), "application/json", nil
 	default:
 		text, err := json.Marshal(body)
 		return bytes.NewReader(text), "application/json", err

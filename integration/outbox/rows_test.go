@@ -1,0 +1,171 @@
+package outbox
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+func TestRowsArriveInTheOrderOfTheirCommits(t *testing.T) {
+	s := newShop(t, "jobs")
+	slow, err := s.connect("shop").Begin(t.Context())
+	s.must(err)
+	defer func() { _ = slow.Rollback(t.Context()) }() // It has usually committed.
+	for _, record := range []string{`{"value":"second"}`, ` {"Value": {"a": "<\u0000é>", "a": 1.0}}`} {
+		_, err = slow.Exec(t.Context(), insertSQL, "jobs", record)
+		s.must(err)
+	}
+	s.add("jobs", `{"value":"first","idempotency_key":"k"}`, `{"value":"repeated","idempotency_key":"k"}`)
+	s.must(slow.Commit(t.Context()))
+	if out := s.chronos("outbox", "--once", s.url); out != "forwarded rows: 4\n" {
+		t.Errorf("the output is %q", out)
+	}
+	s.wantValues("jobs", "first", "second", `{"a":"<\u0000é>","a":1.0}`)
+}
+
+func TestThePagesRowIsAReminder(t *testing.T) {
+	s := newShop(t, "reminders")
+	_, err := s.connect("shop").Exec(t.Context(), harness.Snippet(t, "operate/outbox.md", "-- Remind in two weeks"))
+	s.must(err)
+	s.chronos("outbox", "--once", s.url)
+	if got := fmt.Sprint(s.pendingValues("reminders")); got != `map[invoice-7:[{"invoice":7}]]` {
+		t.Errorf("the pending jobs are %s", got)
+	}
+}
+
+func TestABadRowBlocksNoOther(t *testing.T) {
+	s := newShop(t, "jobs")
+	bad := []struct{ queue, record, want string }{
+		{"jobs", ``, "not a JSON object"},
+		{"jobs", `{"value":1},{"value":2}`, "not a JSON object"},
+		{"jobs", `[{"value":1}]`, "not a JSON object"},
+		{"jobs", `{}`, "has no value"},
+		{"jobs", `{"records":[{"value":1}]}`, "records cannot have other fields"},
+		{"jobs", `{"valeu":1}`, `did you mean "value"`},
+		{"jobs", `{"value":1,"é\u0000":1}`, "unknown field"},
+		{"jobs", `{"value":1,"idempotency_key":null}`, "idempotency_key is null"},
+		{"jobs", `{"value":1,"partition":9}`, "has no partition 9"},
+		{"jobs", `{"value":1,"schedule":{"id":"\u0000","in":"soon"}}`, `schedule.in: "soon"`},
+		{"jobs", `{"value":"` + strings.Repeat("v", 2<<20) + `"}`, "max.message.bytes"},
+		{"jobs", `{"value":"` + strings.Repeat("v", 5<<20) + `"}`, "a request takes"},
+		{"", `{"value":1}`, "it is empty"},
+		{"../topics/jobs", `{"value":1}`, "holds a character"},
+		{"__consumer_offsets", `{"value":1}`, "is internal"},
+	}
+	var want []string
+	for i, c := range bad {
+		s.add(c.queue, c.record)
+		s.add("jobs", fmt.Sprintf(`{"value":%d}`, i))
+		want = append(want, strconv.Itoa(i))
+	}
+	out, code := s.try(nil, "outbox", "--once", s.url)
+	if code != 1 || !strings.Contains(out, fmt.Sprintf("refused rows: %d;", len(bad))) {
+		t.Errorf("the exit code is %d, after:\n%s", code, out)
+	}
+	s.wantValues("jobs", want...)
+	rows, _ := s.admin.Query(t.Context(), "SELECT error FROM chronos_outbox ORDER BY seq")
+	reasons, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	s.must(err)
+	for i, c := range bad {
+		if i >= len(reasons) || !strings.Contains(reasons[i], c.want) {
+			t.Fatalf("the error of %.60s lacks %q; the errors are:\n%s", c.record, c.want, strings.Join(reasons, "\n"))
+		}
+	}
+	s.chronos("outbox", "--once", s.url) // Earlier refusals are no failure.
+	s.spawn().awaitMetrics(map[string]float64{"refused_rows": float64(len(bad)), "waiting_rows": 0, "problems": 0})
+}
+
+func TestARefusedRowCannotUndoALaterOne(t *testing.T) {
+	s := newShop(t, "jobs")
+	f := s.spawn()
+	s.add("jobs", `{"value":"a","schedule":{"id":"paid","in":"soon"}}`, `{"schedule":{"cancel":"paid"}}`,
+		`{"value":"b","schedule":{"id":"open","in":"soon"}}`, `{"value":"c","schedule":{"id":"open","in":"soon"}}`)
+	f.awaitMetrics(map[string]float64{"refused_rows": 3, "waiting_rows": 0})
+	const repair = "UPDATE chronos_outbox SET error = NULL, record = replace(record, 'soon', '1d') WHERE record LIKE $1"
+	if _, err := s.admin.Exec(t.Context(), repair, `%"a"%`); !strings.Contains(fmt.Sprint(err), "a_later_row") {
+		t.Errorf("the retry of a cancelled job gives %v", err)
+	}
+	s.sql(repair, `%"b"%`)
+	s.awaitForwarded("true")
+	s.sql(repair, `%"c"%`)
+	s.sql(harness.Snippet(t, "operate/outbox.md", "-- Retry the refused rows of a queue", "reminders", "jobs"))
+	f.awaitMetrics(map[string]float64{"refused_rows": 1, "waiting_rows": 0})
+	if got := fmt.Sprint(s.pendingValues("jobs")); got != "map[open:[c]]" {
+		t.Errorf("the pending jobs are %s", got)
+	}
+}
+
+func TestAQueueDelaysOnlyItsOwnRows(t *testing.T) {
+	s := newShop(t, "jobs", "full")
+	s.chronos("topic", "alter", "full", "--config", "chronos.schedule.max.pending=1")
+	s.add("full", `{"value":1,"schedule":{"in":"1d"}}`, `{"value":2,"schedule":{"in":"1d"}}`)
+	s.add("early", `{"value":1}`, `{"value":2}`)
+	s.add("jobs", `{"value":1}`)
+	if out, code := s.try(nil, "outbox", "--once", s.url); code != 1 || !strings.Contains(out, "queue early wait") {
+		t.Errorf("the exit code is %d, after:\n%s", code, out)
+	}
+	s.wantValues("jobs", "1")
+
+	// More queues are missing than a page of their list has.
+	s.sql(`INSERT INTO chronos_outbox (queue, record) SELECT 'a' || generate_series(1, 1100), '{"value":1}'`)
+	f := s.spawn()
+	s.add("jobs", `{"value":2}`)
+	s.awaitForwarded("queue = 'jobs'")
+	s.sql("DELETE FROM chronos_outbox WHERE queue LIKE 'a%'")
+	f.awaitMetrics(map[string]float64{"missing_queues": 1, "problems": 2, "waiting_rows": 3, "refused_rows": 0})
+	f.awaitHealth("queue early: the queue is missing")
+
+	s.chronos("queue", "create", "early", "--partitions", "1")
+	s.chronos("topic", "alter", "full", "--config", "chronos.schedule.max.pending=2")
+	f.awaitMetrics(map[string]float64{"missing_queues": 0, "waiting_rows": 0, "refused_rows": 0})
+	f.awaitHealth("")
+	s.wantValues("early", "1", "2")
+	s.wantValues("jobs", "1", "2")
+}
+
+func TestDelaysAfterAnOutage(t *testing.T) {
+	s := newShop(t, "jobs", "series")
+	s.add("jobs", `{"value":"paid","schedule":{"id":"paid","in":"1h"}}`,
+		`{"value":"overdue","schedule":{"id":"overdue","in":"1h"}}`, `{"value":"later","schedule":{"id":"later","in":"3h"}}`,
+		`{"schedule":{"cancel":"paid"}}`)
+	// The repeated ID cuts these rows into many requests.
+	s.addMany("series", `format('{"value":1,"schedule":{"id":"%s","in":"3h"}}', n % 2 * n)`, 200)
+	began := time.Now()
+	s.sql("UPDATE chronos_outbox SET created = now() - interval '2 hours'")
+	s.chronos("outbox", "--once", s.url)
+	took := time.Since(began)
+
+	s.wantValues("jobs")
+	jobs := s.pending("jobs")
+	for _, job := range jobs {
+		left := map[string]time.Duration{"overdue": 5 * time.Minute, "later": time.Hour}[job.ID]
+		if late := time.UnixMilli(job.DueMs).Sub(began) - left; late < 0 || late > took+2*time.Second {
+			t.Errorf("job %s is due %s after its time", job.ID, late)
+		}
+	}
+	series := slices.DeleteFunc(s.pending("series"), func(job pendingJob) bool { return job.ID == "0" })
+	number := func(job pendingJob) int { n, _ := strconv.Atoi(job.ID); return n }
+	slices.SortFunc(series, func(a, b pendingJob) int { return number(a) - number(b) })
+	isInOrder := slices.IsSortedFunc(series, func(a, b pendingJob) int { return int(a.DueMs - b.DueMs) })
+	if len(jobs) != 2 || len(series) != 100 || !isInOrder {
+		t.Errorf("the pending jobs are %v and %v", jobs, series)
+	}
+}
+
+func TestABacklogOfLargeRowsTakesLittleMemory(t *testing.T) {
+	s := newShop(t, "jobs")
+	const count, bytesMax = 400, 128 << 20
+	s.addMany("jobs", `format('{"value":"%s"}', repeat('<', (ARRAY[1000000, 300000, 300000, 400000])[n % 4 + 1]))`, count)
+	f := s.spawn()
+	f.awaitMetrics(map[string]float64{"forwarded_rows_total": count, "refused_rows": 0, "waiting_rows": 0})
+	if peak, err := harness.Peak(f.Pid()); err != nil || peak > bytesMax {
+		t.Errorf("200 MB of rows take %d MB: %v", peak>>20, err)
+	}
+}
