@@ -2,6 +2,7 @@
 // from the npm tarball and the wheel, in a directory outside the checkout.
 //
 // One table of scenarios runs against both libraries and `chronos queue work`. The test is the
-// handler of every job: a worker connects to it, names the job, and waits for a verdict. The tests
-// of the manual's workers and the benchmark also install the libraries with this package.
+// handler of every job: a worker connects to it, names the job, and waits for a verdict. TestValues
+// passes generated values from each language to each. The tests of the manual's workers and the
+// benchmark also install the libraries with this package.
 package appclients

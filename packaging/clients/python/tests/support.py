@@ -24,7 +24,8 @@ class Proxy(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Forwarder)
         self.target, self.url = target, f"http://127.0.0.1:{self.server_port}"
         self.requests: list[tuple[str, Any]] = []  # the route and the body of each
-        self.retry_after = 1  # seconds, for status 429
+        self.retry_after = 1  # seconds, for status 429, and for 503 if `is_away`
+        self.is_away = False
         self.logins: list[str | None] = []
         self.intercept: Callable[[str, Forward], Response | None] = lambda _, forward: forward()
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
@@ -56,7 +57,7 @@ class _Forwarder(BaseHTTPRequestHandler):
 
         if result := self.server.intercept(route, forward):
             self.send_response(result[0])
-            if result[0] == 429:
+            if result[0] == 429 or self.server.is_away:
                 self.send_header("Retry-After", str(self.server.retry_after))
             self.send_header("Content-Length", str(len(result[1])))
             self.end_headers()
@@ -83,6 +84,15 @@ def drained(queue: Queue) -> list[Job]:
     jobs: list[Job] = []
     assert queue.drain(jobs.append) == len(jobs)
     return jobs
+
+
+def failed(queue: Queue, handler: Callable[[Job], object]) -> BaseException:
+    """Drains the queue up to a failure, and returns that."""
+    try:
+        queue.drain(handler)
+    except Exception as error:
+        return error
+    raise AssertionError("no attempt has failed")
 
 
 def reserved_port() -> socket.socket:

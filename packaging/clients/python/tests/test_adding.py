@@ -1,15 +1,20 @@
 import asyncio
+import itertools
 import json
+import logging
 import pickle
+import signal
 import subprocess
 import sys
+import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
 import pytest
-from support import WAIT, Forward, Proxy, Response, drained, reserved_port, status, until
+from support import WAIT, Forward, Proxy, Response, drained, failed, reserved_port, status, until
 
 from chronosdb import (
     Added,
@@ -59,7 +64,9 @@ def test_declare_applies_what_has_changed(queue: Queue) -> None:
     queue.declare(attempts=2, backoff="0")
     queue.declare(attempts=3)
     queue.add(1)
-    assert queue.drain(lambda job: 1 / 0) == 3
+    for _ in range(3):
+        assert isinstance(failed(queue, lambda job: 1 / 0), ZeroDivisionError)
+    assert drained(queue) == []
 
 
 def test_instances_that_start_together_may_all_add_partitions(chronos: Server) -> None:
@@ -95,6 +102,15 @@ def test_bytes_keys_headers_and_deadlines(queue: Queue, server: Server) -> None:
     assert (job.headers["t"], job.headers["b"], job.attempt) == ("x", b"\xfe", 1)
 
 
+class Form(dict[str, list[str]]):
+    def items(self) -> Any:
+        return [(name, self[name][-1]) for name in self]
+
+
+CYCLE: list[object] = []
+CYCLE.append(CYCLE)
+
+
 @pytest.mark.parametrize(
     ("data", "options", "advice"),
     [
@@ -103,16 +119,23 @@ def test_bytes_keys_headers_and_deadlines(queue: Queue, server: Server) -> None:
         (1, {"delay": "5"}, "give a timedelta"),
         (1, {"dealy": "5s"}, "unknown option dealy"),
         (1, {"id": 7}, "give a string"),
-        (1, {"id": ""}, "schedule.id"),
+        (1, {"id": ""}, "^id is empty"),
+        (1, {"idempotency_key": 7}, "^idempotency_key has the type int"),
+        (1, {"headers": [("a", "b")]}, "give a dict"),
+        (1, {"at": date(2040, 1, 1)}, "^at is not JSON"),
         (1, {"id": "a", "cron": "61 * * * *"}, "^schedule.cron"),
         (1, {"cron": "0 9 * * *"}, "needs the option id; .*each start"),
         (1, {"every": "1h"}, "needs the option id"),
         (1, {"delay": datetime.now(UTC)}, "the option at$"),
         (float("nan"), {}, "not JSON"),
         (datetime.now(UTC), {}, "not JSON"),
+        ({"prices": [0, {7: "a"}]}, {}, r"^data\['prices'\]\[1\] is not JSON: its key 7 would"),
+        ({"form": Form(to=["ann", "bob"])}, {}, "a Form hides some of its values"),
+        (CYCLE, {}, "contains itself"),
         (bytes(2 << 20), {}, "max.message.bytes"),
+        (bytes(24 << 20), {}, "bytes|MiB"),
     ],
-    ids=range(13),
+    ids=itertools.count(),
 )
 def test_bad_input_is_refused(queue: Queue, data: object, options: Any, advice: str) -> None:
     with pytest.raises(InvalidError, match=advice):
@@ -120,7 +143,7 @@ def test_bad_input_is_refused(queue: Queue, data: object, options: Any, advice: 
     assert drained(queue) == []
 
 
-@pytest.mark.parametrize("name", ["atempts", "name", "update", "dry_run"])
+@pytest.mark.parametrize("name", ["atempts", "name", "update", "dry_run", "replace_jobs"])
 def test_declare_lists_its_own_options(queue: Queue, name: str) -> None:
     options: Any = {name: True}
     with pytest.raises(InvalidError, match=f"^unknown option {name}; the options are attempts,"):
@@ -137,7 +160,7 @@ def test_a_failure_belongs_to_the_job_that_the_state_describes(
         raise ValueError("old")
 
     queue.add(1, id="a")
-    queue.drain(fail)
+    failed(queue, fail)
     if not is_spared:
         queue.add(2, id="a", delay="1m")
     assert (status(queue, "a").failure is not None) == is_spared
@@ -295,6 +318,86 @@ def test_a_retry_waits_as_asked_and_tries_the_next_url(queue: Queue, proxy: Prox
     assert len(proxy.requests) == len(drained(queue)) == 1
 
 
+def test_an_outage_of_one_url_does_not_delay_the_next(queue: Queue, proxy: Proxy) -> None:
+    proxy.intercept, proxy.is_away, proxy.retry_after = lambda *_: (503, b""), True, 120
+    first, second, third = (Client([proxy.url, proxy.target]).queue(queue.name) for _ in range(3))
+    first.add(1)
+    second.declare()
+    assert len(drained(third)) == 1
+    assert [route for route, _ in proxy.requests] == ["records", "queues", "receive"]
+    with pytest.raises(UnavailableError):  # Its only URL has asked for more than the timeout.
+        Client(proxy.url).queue(queue.name).add(1)
+    assert len(proxy.requests) == 4
+
+
+def test_a_repeated_cancellation_spares_the_new_job(queue: Queue) -> None:
+    queue.add("monthly", id="a", delay="1h")
+    for _ in range(2):
+        queue.cancel("a", idempotency_key="event-1-cancel")
+        queue.add("yearly", id="a", idempotency_key="event-1-add")
+    assert [job.data for job in drained(queue)] == ["yearly"]
+
+
+def test_a_new_job_keeps_its_values(queue: Queue) -> None:
+    def mails() -> Iterator[NewJob]:
+        mail: dict[str, str] = {}
+        for mail["to"] in "ann", "bob":
+            yield NewJob(mail, headers=mail)
+
+    queue.add_many(mails())
+    queue.add_many(list(mails()) * 2)
+    got = [(job.data["to"], job.headers["to"]) for job in drained(queue)]
+    assert got == [("ann", "ann"), ("bob", "bob")] * 3
+    assert queue.add_many([]) == []
+
+
+def test_threads_share_requests(queue: Queue, proxy: Proxy) -> None:
+    def hold_first(_: str, forward: Forward) -> Response:
+        until(lambda: len(proxy.requests) > 1 or len(sender._entries) == 8)
+        return forward()
+
+    proxy.intercept = hold_first
+    client = Client(proxy.url)
+    sender = client._state().sender(queue.name)
+    with ThreadPoolExecutor(8) as callers:
+        list(callers.map(client.queue(queue.name).add, range(8)))
+    assert len(proxy.requests) <= 2
+    assert sorted(job.data for job in drained(queue)) == list(range(8))
+
+
+def test_an_interrupted_caller_leaves_its_request_to_another(queue: Queue, proxy: Proxy) -> None:
+    def interrupt_first(_: str, forward: Forward) -> Response | None:
+        if len(proxy.requests) > 1:
+            return forward()
+        other.start()
+        until(lambda: len(client._state().sender(queue.name)._entries) == 2)
+        signal.pthread_kill(main, signal.SIGINT)
+        other.join(WAIT)
+        return None
+
+    proxy.intercept, client, main = interrupt_first, Client(proxy.url), threading.get_ident()
+    other = threading.Thread(target=client.queue(queue.name).add, args=["other"])
+    with pytest.raises(KeyboardInterrupt):
+        client.queue(queue.name).add("interrupted")
+    other.join(WAIT)
+    assert [job.data for job in drained(queue)] == ["other"]
+
+
+def test_a_log_handler_may_add_a_job(queue: Queue, proxy: Proxy) -> None:
+    def alert(_: logging.LogRecord) -> bool:
+        return bool(flaky.add("alert"))
+
+    responses: list[Response] = [(503, b"")]
+    proxy.intercept = lambda _, forward: responses.pop() if responses else forward()
+    flaky, log = Client(proxy.url).queue(queue.name), logging.getLogger("chronosdb")
+    log.addFilter(alert)
+    try:
+        flaky.add("mail")
+    finally:
+        log.removeFilter(alert)
+    assert [job.data for job in drained(queue)] == ["alert", "mail"]
+
+
 def test_a_batch_says_which_jobs_are_stored(queue: Queue) -> None:
     with pytest.raises(BatchError, match=r"1 of 1200 jobs .* index 1100") as raised:
         queue.add_many(NewJob(n, delay="soon" if n == 1100 else "1h") for n in range(1200))
@@ -318,10 +421,11 @@ def test_a_batch_gives_up_as_a_whole(proxy: Proxy) -> None:
 
 def test_a_client_survives_a_fork_and_needs_no_close(queue: Queue, server: Server) -> None:
     program = f"""
-import os, sys, chronosdb
+import ctypes, os, sys, threading, chronosdb
 queue = chronosdb.Client({server.url!r}, timeout=5).queue({queue.name!r})
 queue.add("before")
-if os.fork() == 0:
+assert threading.active_count() == 1
+if ctypes.PyDLL(None).fork() == 0:  # without Python's hooks
     queue.add("child")
     sys.exit()
 os.wait()

@@ -1,6 +1,9 @@
+import asyncio
 import contextlib
 import os
+import socket
 import subprocess
+import threading
 import traceback
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,6 +13,7 @@ import pytest
 from support import WAIT, Proxy, drained, reserved_port, until
 
 from chronosdb import (
+    AsyncClient,
     AuthError,
     ChronosError,
     Client,
@@ -37,6 +41,7 @@ def refused(kind: type[ChronosError], advice: str) -> Iterator[None]:
         ("http://localhost:port", {}, "write it like http://"),
         (f"http://localhost?token={SECRET}", {}, "write it like http://"),
         (f"http://ann:{SECRET}@localhost", {}, "pass them as user and password"),
+        ("http://local host", {}, "write it like http://"),
         ([], {}, "at least one URL"),
         ("http://localhost", {"password": SECRET}, "both user and password"),
         ("http://localhost", {"token": f"{SECRET}\nmore"}, "printable"),
@@ -128,6 +133,41 @@ def test_a_callback_renews_the_token(queue: Queue, proxy: Proxy) -> None:
     tokens = [""] * 100
     with refused(UnavailableError, "callback has raised OSError"):
         Client(proxy.url, token=fetch, timeout=0.3).queue(queue.name).add(3)
+
+
+def test_an_async_token_callback_runs_on_the_callers_loop(queue: Queue, proxy: Proxy) -> None:
+    async def fetch() -> str:
+        return threading.current_thread().name
+
+    asyncio.run(AsyncClient(proxy.url, token=fetch).queue(queue.name).add(1))
+    Client(proxy.url, token=fetch).queue(queue.name).add(1)
+    assert proxy.logins == ["Bearer MainThread", "Bearer chronosdb-loop"]
+
+
+def test_the_timeout_bounds_a_callback_a_lookup_and_a_slow_response(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def hang(*_: object, **__: object) -> Any:
+        ended.wait(WAIT)
+
+    def trickle() -> None:
+        with contextlib.suppress(OSError), listener.accept()[0] as connection:
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n")
+            while not ended.wait(0.01):
+                connection.sendall(b" ")
+
+    ended = threading.Event()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=trickle).start()
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        with refused(UnavailableError, "has not responded in time"):
+            Client(url, timeout=0.1).queue("mails").add(1)
+        with refused(UnavailableError, "callback has not returned in time"):
+            Client(url, token=hang, timeout=0.1).queue("mails").add(1)
+        monkeypatch.setattr(socket, "getaddrinfo", hang)
+        with refused(UnavailableError, r"cannot reach .*TimeoutError"):
+            Client(url.replace("127.0.0.1", "localhost"), timeout=0.1).queue("mails").add(1)
+    ended.set()
 
 
 def test_the_test_server_says_what_is_wrong(monkeypatch: pytest.MonkeyPatch) -> None:

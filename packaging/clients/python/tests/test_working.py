@@ -1,16 +1,30 @@
 import asyncio
+import contextvars
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
-from support import WAIT, Forward, Proxy, Response, drained, status, until
+from support import WAIT, Forward, Proxy, Response, drained, failed, status, until
 
-from chronosdb import AsyncClient, Client, Defer, FinalError, Job, NewJob, Queue, RetryError
+from chronosdb import (
+    AsyncClient,
+    Client,
+    Defer,
+    FinalError,
+    InvalidError,
+    Job,
+    NewJob,
+    Queue,
+    RetryError,
+)
 from chronosdb.testing import Server
 
 
@@ -52,7 +66,10 @@ def test_an_exception_decides(
     queue: Queue, error: Exception, state: str, failure: list[str]
 ) -> None:
     queue.add(1, id="a")
-    assert queue.drain(raising(error)) == 1
+    if isinstance(error, ValueError):
+        assert failed(queue, raising(error)) is error
+    else:
+        assert queue.drain(raising(error)) == 1
     until(lambda: status(queue, "a").state == state)
     reason = status(queue, "a").failure
     assert all(part in reason for part in failure) if reason else not failure
@@ -71,9 +88,14 @@ def test_delays_and_attempts(chronos: Server) -> None:
 
 
 def test_a_value_that_is_not_json_fails_only_its_job(queue: Queue) -> None:
-    queue.add_many([NewJob(b"\xff{", id="bad"), NewJob(1, id="good")])
-    assert queue.drain(lambda job: job.data) == 2
-    until(lambda: [status(queue, id).state for id in ("bad", "good")] == ["dead", "completed"])
+    queue.add_many([NewJob(b"\xff{", id="bad"), NewJob(b"1e999", id="big"), NewJob(1, id="good")])
+    assert queue.drain(lambda job: job.data) == 3
+    until(
+        lambda: (
+            [status(queue, id).state for id in ("bad", "big", "good")]
+            == ["dead", "dead", "completed"]
+        )
+    )
 
 
 def test_drain_uses_the_callers_thread(queue: Queue) -> None:
@@ -188,7 +210,7 @@ def test_an_outage_costs_no_job(
     assert len(caplog.messages) == 1
 
 
-def test_a_stop_finishes_some_jobs_and_returns_the_others(queue: Queue) -> None:
+def test_a_stop_finishes_some_jobs_and_returns_the_others(queue: Queue, proxy: Proxy) -> None:
     def handle(job: Job) -> None:
         started.append(job)
         if job.data == "short":
@@ -198,16 +220,68 @@ def test_a_stop_finishes_some_jobs_and_returns_the_others(queue: Queue) -> None:
         else:
             ended.wait(WAIT)
 
-    queue.declare(attempts=1)
+    queue.declare(attempts=1, lock="3s")
     queue.add_many(map(NewJob, ["short", "polite", "deaf"]))
     started: list[Job] = []
     stopping, ended = threading.Event(), threading.Event()
-    with queue.start(handle, concurrency=4, grace=0.5) as worker:
+    with Client(proxy.url).queue(queue.name).start(handle, concurrency=3, grace=0.5) as worker:
         until(lambda: len(started) == 3)
         worker.stop()
         stopping.set()
+    assert [job.data for job in drained(queue)] == ["polite"]
+    renewals = len(proxy.bodies("extend"))
+    until(lambda: len(proxy.bodies("extend")) > renewals)
+    assert drained(queue) == [], "a handler that still runs keeps its job"
     ended.set()
-    assert [job.data for job in drained(queue)] == ["polite", "deaf"]
+    until(lambda: [job.data for job in drained(queue)] == ["deaf"])
+
+
+def test_a_job_that_ends_with_its_process_loses_no_attempt(queue: Queue, server: Server) -> None:
+    program = f"""
+import os, signal, threading, chronosdb
+def handle(job):
+    os.kill(os.getpid(), signal.SIGTERM)
+    threading.Event().wait()
+chronosdb.Client({server.url!r}).queue({queue.name!r}).work(handle, grace=0)
+"""
+    queue.declare(attempts=1)
+    queue.add(1)
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=WAIT)
+    assert drained(queue) == []
+    server.advance("1m")
+    assert [job.attempt for job in drained(queue)] == [1]
+
+
+def test_a_worker_starts_no_job_beside_its_lost_attempt(queue: Queue, proxy: Proxy) -> None:
+    def handle(job: Job) -> None:
+        started.append(job)
+        ended.wait(WAIT)
+
+    queue.declare(lock="1s", backoff="0")
+    queue.add(1)
+    started: list[Job] = []
+    ended = threading.Event()
+    proxy.intercept = lambda route, forward: None if route == "extend" else forward()
+    with Client(proxy.url).queue(queue.name).start(handle, concurrency=2):
+        until(lambda: proxy.bodies("defer"))
+        ended.set()
+    assert [job.stop_reason for job in started] == ["lost"]
+
+
+def test_a_worker_ends_with_its_event_loop(queue: Queue, server: Server) -> None:
+    async def handle(job: Job) -> None:
+        began.set()
+        await asyncio.Event().wait()
+
+    async def forget_to_close() -> None:
+        AsyncClient(server.url).queue(queue.name).start(handle, concurrency=2)
+        await began.wait()
+
+    queue.declare(attempts=1)
+    queue.add(1)
+    began = asyncio.Event()
+    asyncio.run(forget_to_close())
+    until(lambda: drained(queue))
 
 
 def test_a_stop_returns_the_jobs_of_a_response_under_way(queue: Queue, proxy: Proxy) -> None:
@@ -215,7 +289,7 @@ def test_a_stop_returns_the_jobs_of_a_response_under_way(queue: Queue, proxy: Pr
         response = forward()
         if route == "receive":
             worker.stop()
-            until(lambda: worker._async._stopping.is_set())
+            until(lambda: worker._supervisor.shift.is_stopping)
         return response
 
     queue.declare(attempts=1)
@@ -270,18 +344,78 @@ queue.work(handle)
     assert status(queue, "a").state == "completed"
 
 
-def test_a_blocked_event_loop(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
-    async def resize_image(job: Job) -> None:
+def test_renewals_need_no_event_loop_executor_or_name_server(
+    queue: Queue, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def look_up(host: str, *args: Any, **options: Any) -> Any:
+        if host == "localhost" and started:
+            ended.wait(WAIT)
+        return real("127.0.0.1", *args, **options)
+
+    async def block_all(job: Job) -> None:
         started.append(job)
-        time.sleep(1.1)  # noqa: ASYNC251
+        asyncio.get_running_loop().run_in_executor(None, ended.wait, WAIT)
+        until(lambda: len(proxy.bodies("extend")) > 2)
+        ended.set()
+
+    async def work() -> int:
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        url = proxy.url.replace("127.0.0.1", "localhost")
+        return await AsyncClient(url, token=lambda: "a").queue(queue.name).drain(block_all)
 
     started: list[Job] = []
-    queue.declare(lock="1s")
-    queue.add_many([NewJob(1), NewJob(2)])
-    with queue.start(resize_image, concurrency=2):
-        until(lambda: "event loop was blocked" in caplog.text)
-    assert "resize_image" in caplog.text
-    assert len(started) == 1, "the second job had lost its lock before it could start"
+    ended, real = threading.Event(), socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    queue.declare(lock="2s")
+    queue.add(1, id="a")
+    assert asyncio.run(work()) == 1
+    assert (started[0].stop_reason, status(queue, "a").state) == (None, "completed")
+
+
+def test_a_job_is_completed_only_if_its_handler_has_run(queue: Queue) -> None:
+    def generator(_: Job) -> Iterator[None]:
+        yield
+
+    async def send(_: Job) -> None:
+        raise ValueError("it has run")
+
+    async def forgets_await(job: Job) -> object:
+        return send(job)
+
+    async def returns_generator(job: Job) -> object:
+        return generator(job)
+
+    with pytest.raises(InvalidError, match="has a yield"):
+        queue.start(generator)
+    for handler, part in [
+        (forgets_await, "it has run"),
+        (lambda job: forgets_await(job), "it has run"),
+        (returns_generator, "remove the yield"),
+        (lambda job: generator(job), "remove the yield"),
+    ]:
+        queue.add(1, id="a")
+        assert part in str(failed(queue, handler))
+        assert status(queue, "a").state == "retrying"
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_no_job_sees_the_context_of_another(queue: Queue, is_async: bool) -> None:
+    def handle(job: Job) -> None:
+        seen.append(customer.get())
+        customer.set(job.data)
+
+    async def handle_async(job: Job) -> None:
+        handle(job)
+
+    seen: list[str] = []
+    customer = contextvars.ContextVar("customer", default="nobody")
+    queue.add_many(map(NewJob, "ab"))
+    with queue.start(handle_async if is_async else handle):
+        until(lambda: len(seen) == 2)
+    queue.add_many(map(NewJob, "ab"))
+    customer.set("the test")
+    queue.drain(handle_async if is_async else handle)
+    assert [*seen, customer.get()] == ["nobody"] * 2 + ["the test"] * 3
 
 
 def test_a_lambda_may_return_a_coroutine(queue: Queue) -> None:

@@ -1,20 +1,19 @@
 """Add, schedule and run the jobs of ChronosDB's queues."""
 
-from ._async import AsyncClient, AsyncQueue
+from ._async import AsyncClient, AsyncQueue, AsyncWorker
 from ._errors import (
     AuthError,
-    BatchError,
     ChronosError,
     ConfigError,
     InvalidError,
     NotFoundError,
     UnavailableError,
 )
+from ._handlers import Handle
 from ._job import Defer, FinalError, Job, JobStopped, RetryError
-from ._records import Added, Duration, JobOptions, JobStatus, NewJob, QueueSettings
+from ._records import Added, BatchError, Duration, JobOptions, JobStatus, NewJob, QueueSettings
 from ._settings import ClientOptions
 from ._sync import Client, Queue, Worker
-from ._worker import AsyncWorker
 
 __all__ = [
     "Added",
@@ -30,6 +29,7 @@ __all__ = [
     "Defer",
     "Duration",
     "FinalError",
+    "Handle",
     "InvalidError",
     "Job",
     "JobOptions",

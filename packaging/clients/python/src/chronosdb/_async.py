@@ -1,53 +1,65 @@
-"""The client for asyncio. It owns every rule, and the blocking client only calls it."""
+"""The client for asyncio. Its requests run in the client's threads, and never in the loop's."""
 
 import asyncio
-from collections.abc import Iterable, Sequence
+import contextlib
+import time
+from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Self, Unpack
-from urllib.parse import urlencode
+from functools import partial
+from typing import Self, TypeVar, Unpack
 
-from . import _records
-from ._errors import BatchError, ChronosError, InvalidError
-from ._handlers import Handler, Threads
-from ._http import Http, queue_path
-from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
-from ._sender import Sender
-from ._settings import DEFAULT_URL, ClientOptions, Settings
+from . import _outbox
+from ._base import BaseClient, BaseQueue, Batch, State, only, record_of
+from ._handlers import Around, Handle, Handler
+from ._outbox import Transaction
+from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record, cancel_record
+from ._sender import Result
 from ._signals import require_main_thread, stopping_at_signals
-from ._worker import GRACE, AsyncWorker
+from ._worker import GRACE, Supervisor
+
+_T = TypeVar("_T")
 
 
-class _Connections:
-    """What a client has in one event loop."""
-
-    def __init__(self, settings: Settings) -> None:
-        self.http = Http(settings)
-        self.senders: dict[str, Sender] = {}  # by queue
-
-
-class AsyncClient:
-    """A client of one server, or of a cluster with a URL for each broker.
+class AsyncClient(BaseClient):
+    """The methods are those of `Client`, which documents them.
 
     It connects at its first call, so it can be created before an event loop or a fork.
     """
 
-    def __init__(
-        self, url: str | Sequence[str] = DEFAULT_URL, **options: Unpack[ClientOptions]
-    ) -> None:
-        self._settings = Settings(url, options)
-        self._by_loop: dict[asyncio.AbstractEventLoop, _Connections] = {}
-
     def queue(self, name: str, *, group: str | None = None) -> "AsyncQueue":
-        """Names a queue. Queues with the same `group` share their workers and their settings."""
-        return AsyncQueue(self, name, name if group is None else group)
+        return AsyncQueue(self, name, group)
+
+    def start(
+        self, *handles: Handle, around: Around | None = None, grace: float | timedelta = GRACE
+    ) -> "AsyncWorker":
+        supervisor = self._supervisor(handles, around, grace, asyncio.get_running_loop())
+        supervisor.start()
+        return AsyncWorker(supervisor)
+
+    async def work(
+        self, *handles: Handle, around: Around | None = None, grace: float | timedelta = GRACE
+    ) -> None:
+        """Cancelling the call also stops the worker, with its grace period."""
+        require_main_thread()
+        supervisor = self._supervisor(handles, around, grace, asyncio.get_running_loop())
+        with stopping_at_signals(supervisor):
+            async with AsyncWorker(supervisor) as worker:
+                supervisor.start()
+                await worker.wait()
+
+    async def drain(
+        self, *handles: Handle, around: Around | None = None, grace: float | timedelta = GRACE
+    ) -> int:
+        loop = asyncio.get_running_loop()
+        supervisor = self._supervisor(handles, around, grace, loop, drains=True)
+        async with AsyncWorker(supervisor) as worker:
+            self._state().http.threads.run(supervisor.drain)
+            await worker.wait()
+        return supervisor.result()
 
     async def close(self) -> None:
-        """Finishes the calls of `add`, and closes the connections. A later call opens new ones."""
-        # The senders stay, so that a call that comes meanwhile overtakes none of theirs.
-        if connections := self._by_loop.get(asyncio.get_running_loop()):
-            if results := [r for sender in connections.senders.values() for r in sender.results()]:
-                await asyncio.wait(results)
-            await connections.http.close()
+        state = self._state()
+        await asyncio.wrap_future(state.http.threads.submit(state.close))
 
     async def __aenter__(self) -> Self:
         return self
@@ -55,101 +67,113 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def _connections(self) -> _Connections:
-        loop = asyncio.get_running_loop()
-        if loop not in self._by_loop:
-            for other in list(self._by_loop):
-                if other.is_closed():
-                    self._by_loop.pop(other, None)
-            self._by_loop[loop] = _Connections(self._settings)
-        return self._by_loop[loop]
+    def _state(self) -> State:
+        self._settings.loop = asyncio.get_running_loop()
+        return super()._state()
+
+    async def _call(self, call: Callable[[float], _T]) -> _T:
+        began = time.monotonic()
+        return await asyncio.wrap_future(self._state().async_calls.submit(partial(call, began)))
 
 
-class AsyncQueue:
-    """The methods are those of `Queue`, which documents them."""
+class AsyncQueue(BaseQueue):
+    """The methods are those of `Queue`. `tx` may also be psycopg's `AsyncConnection`."""
 
-    def __init__(self, client: AsyncClient, name: str, group: str) -> None:
-        for one in name, group:
-            if not isinstance(one, str) or one in ("", ".", ".."):
-                raise InvalidError(f"{one!r} cannot be the name of a queue or of a group")
-        self._client, self.name, self.group = client, name, group
+    _client: AsyncClient
 
     async def declare(self, **settings: Unpack[QueueSettings]) -> None:
-        http, priorities = self._client._connections().http, settings.get("priorities")
-        limits = None if priorities is None else {"priorities": _records.priority_list(priorities)}
-        names = {"name": self.name, "group": self.group, "update": True}
-        await http.call("queues", _records.queue_fields(settings) | names)
-        if limits:
-            await http.call(queue_path(self.group, "limits"), limits)
+        await self._client._call(partial(self._declare, settings))
 
-    async def add(self, data: object, **options: Unpack[JobOptions]) -> Added:
-        return await self._send(_records.job_record(NewJob(data, **options)))
+    async def add(
+        self, data: object, *, tx: Transaction | None = None, **options: Unpack[JobOptions]
+    ) -> Added:
+        record = record_of(NewJob(data, **options), is_for_outbox=tx is not None)
+        return only(*await self._send([record], tx))
 
-    async def add_many(self, jobs: Iterable[NewJob]) -> list[Added]:
-        encoded = [_encode(job) for job in jobs]  # If this raises, nothing has been sent.
-        calls = [self._send(one) if isinstance(one, Record) else _refuse(one) for one in encoded]
-        results: list[Added | ChronosError] = []
-        for result in await asyncio.gather(*calls, return_exceptions=True):
-            if not isinstance(result, Added | ChronosError):
-                raise result
-            results.append(result)
-        added = [result for result in results if isinstance(result, Added)]
-        for index, result in enumerate(results):
-            if isinstance(result, ChronosError):
-                count = f"{len(results) - len(added)} of {len(results)} jobs have failed"
-                error = BatchError(f"{count}, first the one at index {index}: {result}")
-                error.results = results
-                raise error from result
-        return added
+    async def add_many(
+        self, jobs: Iterable[NewJob], *, tx: Transaction | None = None
+    ) -> list[Added]:
+        batch = Batch(jobs, is_for_outbox=tx is not None)
+        return batch.outcome(await self._send(batch.records, tx) if batch.records else [])
 
-    async def cancel(self, id: str) -> None:
-        await self._send(_records.cancel_record(id))
+    async def cancel(
+        self, id: str, *, idempotency_key: str | None = None, tx: Transaction | None = None
+    ) -> None:
+        only(*await self._send([cancel_record(id, idempotency_key)], tx))
 
     async def get(self, id: str) -> JobStatus | None:
-        query = {"topic": self.name, "id": _records.require_text("id", id)}
-        path = "schedules/history?" + urlencode(query)
-        return _records.status_of(await self._client._connections().http.call(path))
+        return await self._client._call(partial(self._get, id))
 
     def start(
-        self, handler: Handler, *, concurrency: int = 1, grace: float | timedelta = GRACE
-    ) -> AsyncWorker:
-        return AsyncWorker(self._client._settings, self.group, handler, concurrency, grace)
+        self,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        around: Around | None = None,
+        grace: float | timedelta = GRACE,
+    ) -> "AsyncWorker":
+        handle = self._handle_group(handler, concurrency)
+        return self._client.start(handle, around=around, grace=grace)
 
     async def work(
-        self, handler: Handler, *, concurrency: int = 1, grace: float | timedelta = GRACE
+        self,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        around: Around | None = None,
+        grace: float | timedelta = GRACE,
     ) -> None:
-        """Cancelling the call also stops the worker, with its grace period."""
-        require_main_thread()
-        worker = self.start(handler, concurrency=concurrency, grace=grace)
-        with stopping_at_signals(worker):
-            async with worker:
-                await worker.wait()
+        handle = self._handle_group(handler, concurrency)
+        await self._client.work(handle, around=around, grace=grace)
 
-    async def drain(self, handler: Handler) -> int:
-        return await self._drain(handler, Threads(1))
+    async def drain(
+        self,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        around: Around | None = None,
+        grace: float | timedelta = GRACE,
+    ) -> int:
+        handle = self._handle_group(handler, concurrency)
+        return await self._client.drain(handle, around=around, grace=grace)
 
-    async def _drain(self, handler: Handler, threads: Threads) -> int:
-        settings = self._client._settings
-        worker = AsyncWorker(settings, self.group, handler, 1, 0, drains=True, threads=threads)
-        async with worker:
-            await worker.wait()
-        return worker._count
-
-    def _send(self, record: Record) -> asyncio.Future[Added]:
-        connections = self._client._connections()
-        if self.name not in connections.senders:
-            connections.senders[self.name] = Sender(connections.http, self.name)
-        return connections.senders[self.name].send(record)
+    async def _send(self, records: Sequence[Record], tx: Transaction | None) -> Sequence[Result]:
+        if tx is None:
+            return await self._client._state().sender(self.name).send_async(records)
+        await _outbox.insert_async(tx, self.name, records)
+        return [Added(None, False)] * len(records)
 
 
-def _encode(job: NewJob) -> Record | InvalidError:
-    try:
-        return _records.job_record(job)
-    except InvalidError as error:
-        return error
+class AsyncWorker:
+    """The methods are those of `Worker`. It also ends with its event loop."""
 
+    def __init__(self, supervisor: Supervisor) -> None:
+        self._supervisor = supervisor
+        loop, ended = asyncio.get_running_loop(), asyncio.Event()
 
-def _refuse(error: InvalidError) -> asyncio.Future[Added]:
-    result: asyncio.Future[Added] = asyncio.get_running_loop().create_future()
-    result.set_exception(error)
-    return result
+        def announce(_: object) -> None:
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(ended.set)
+
+        supervisor.ended.add_done_callback(announce)
+        # `asyncio.run` cancels this task at its end, together with those of the handlers.
+        self._ended, self._watch = ended, loop.create_task(ended.wait())
+        self._watch.add_done_callback(lambda _: supervisor.abort())
+
+    def stop(self) -> None:
+        self._supervisor.stop()
+
+    async def wait(self) -> None:
+        self._supervisor.is_awaited = True
+        await self._ended.wait()
+        self._supervisor.result()
+
+    async def close(self) -> None:
+        self.stop()
+        await self.wait()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

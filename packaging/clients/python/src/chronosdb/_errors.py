@@ -1,10 +1,7 @@
 """The errors that the client raises."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from ._records import Added
+from typing import Any
 
 
 class ChronosError(Exception):
@@ -36,9 +33,3 @@ class NotFoundError(ChronosError):
 
 class UnavailableError(ChronosError):
     """No server has completed the call in time. It may or may not have taken effect."""
-
-
-class BatchError(ChronosError):
-    """Some jobs of `add_many` have failed. `results` has the outcome of each job, in order."""
-
-    results: Sequence["Added | ChronosError"] = ()

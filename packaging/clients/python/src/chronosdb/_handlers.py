@@ -1,100 +1,173 @@
-"""Calls a handler, on the event loop or in a thread, and translates its result."""
+"""Calls a handler, in a thread or on an event loop, and translates its result."""
 
 import asyncio
 import contextlib
+import contextvars
 import inspect
-import queue
-import threading
+import math
 import traceback
 from collections.abc import Callable
-from typing import TypeAlias
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
 
-from ._job import Defer, FinalError, Job, JobStopped, RetryError, StopReason
+from ._errors import InvalidError
+from ._job import Defer, FinalError, Job, RetryError, StopReason
 from ._records import Json
+from ._threads import spare_loop
 
 Handler: TypeAlias = Callable[[Job], object]
-Outcome: TypeAlias = tuple[object, BaseException | None]
+Around: TypeAlias = Callable[[Job], AbstractContextManager[Any] | AbstractAsyncContextManager[Any]]
 
 _REASON_BYTES_MAX = 2048  # what the server keeps
 
 
-class Threads:
-    """Runs blocking handlers. Its threads are daemons, so a stuck one cannot delay an exit.
+@dataclass(frozen=True, slots=True)
+class Handle:
+    """A queue with its handler, for a client's `work`, `start` or `drain`."""
 
-    With a limit of 0, the owner lends its own thread by calling `serve`.
-    """
+    client: object = field(repr=False)
+    group: str
+    topic: str | None  # Without one, the handler gets all jobs of the group.
+    handler: Handler
+    concurrency: int
+    is_async: bool = field(init=False, repr=False)
 
-    def __init__(self, limit: int) -> None:
-        self._limit, self._started = limit, 0
-        self._calls: queue.SimpleQueue[tuple[Handler, Job, asyncio.Future[Outcome]] | None]
-        self._calls = queue.SimpleQueue()
-
-    def submit(self, handler: Handler, job: Job) -> asyncio.Future[Outcome]:
-        result: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
-        if self._started < self._limit:
-            threading.Thread(target=self.serve, name="chronosdb-handler", daemon=True).start()
-            self._started += 1
-        self._calls.put((handler, job, result))
-        return result
-
-    def serve(self) -> None:
-        while call := self._calls.get():
-            handler, job, result = call
-            value, error = None, None
-            try:
-                job.check()
-                value = handler(job)
-            except BaseException as raised:
-                error = raised
-            with contextlib.suppress(RuntimeError):  # The handler has outlived its event loop.
-                result.get_loop().call_soon_threadsafe(_resolve, result, (value, error))
-            if self._limit == 0 and not isinstance(error, Exception | JobStopped | None):
-                raise error  # The owner's thread has got Ctrl-C, or the failure of a test.
-        self.close()  # Each thread passes the end on to the next.
-
-    def close(self) -> None:
-        self._calls.put(None)
-
-
-def _resolve(result: asyncio.Future[Outcome], outcome: Outcome) -> None:
-    if not result.done():
-        result.set_result(outcome)
+    def __post_init__(self) -> None:
+        if not callable(self.handler):
+            raise InvalidError("the handler must be a function that takes a job")
+        if _has_yield(self.handler):
+            raise InvalidError("the handler has a yield, so a call would not run it; remove that")
+        if type(self.concurrency) is not int or self.concurrency < 1:
+            raise InvalidError(f"concurrency is {self.concurrency!r}; give a number from 1")
+        object.__setattr__(self, "is_async", inspect.iscoroutinefunction(self.handler))
 
 
 class Attempt:
-    """A job in the hands of its handler."""
+    """A job in the hands of a worker. As a context manager, it notes the handler's exception."""
 
-    def __init__(self, fields: Json) -> None:
-        self.job, self.receipt = Job(fields), fields["receipt"]
+    def __init__(self, fields: Json, handle: Handle | None) -> None:
+        self.job = job = Job(fields)
+        self.receipt: str = fields["receipt"]
+        self.position, self.handle = (job.topic, job.partition, job.offset), handle
         self.is_locked = True  # The worker still holds the lock, and renews it.
-        self._task: asyncio.Task[object] | None = None  # set while an async handler runs
+        self.expiry = self.renew_at = math.inf
+        self.has_begun = False
+        self.error: BaseException | None = None
+        self.task: asyncio.Task[Any] | None = None  # set while the handler's coroutine runs
+
+    def begin(self) -> None:
+        # With the reverse order in `stop`, no handler begins after a stop that has not seen it.
+        self.has_begun = True
+        self.job.check()
 
     def stop(self, reason: StopReason) -> None:
         if not self.job.stop_reason:
             self.job._stop(reason)
-            if self._task:
-                self._task.cancel()
+            if task := self.task:
+                with contextlib.suppress(RuntimeError):  # The loop is closed.
+                    task.get_loop().call_soon_threadsafe(task.cancel)
 
-    async def run(self, handler: Handler, threads: Threads) -> BaseException | None:
-        """Returns what the handler has raised."""
-        value: object
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        self.error = error
+
+
+class Caller:
+    """Calls handlers inside the hook. It leaves the outcome in `Attempt.error`.
+
+    The exception of a handler counts even if the hook swallows it, and one of the hook replaces it.
+    """
+
+    def __init__(
+        self,
+        around: Around | None,
+        loop: asyncio.AbstractEventLoop | None,
+        context: contextvars.Context,
+    ) -> None:
+        if around is not None and (not callable(around) or _has_yield(around)):
+            advice = "give a function of the job that is decorated with @contextmanager"
+            raise InvalidError(f"around does not return a context manager; {advice}")
+        self._around, self._loop, self._context = around, loop, context
+
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return self._loop or spare_loop.get()
+
+    def call(self, attempt: Attempt, handler: Handler) -> None:
+        self._context.copy().run(self._call, attempt, handler)
+
+    def start_task(self, attempt: Attempt, handler: Handler) -> asyncio.Task[None]:
+        loop = asyncio.get_running_loop()
+        return loop.create_task(self._call_async(attempt, handler), context=self._context.copy())
+
+    def _call(self, attempt: Attempt, handler: Handler) -> None:
         try:
-            self.job.check()
-            if inspect.iscoroutinefunction(handler):
-                value = handler(self.job)
-            else:
-                value, error = await threads.submit(handler, self.job)
-                if not inspect.isawaitable(value):  # A lambda may return a coroutine.
-                    return error
-            self._task = asyncio.current_task()
-            if self._task and self.job.stop_reason:
-                self._task.cancel()
-            await value
+            attempt.begin()
+            hook: Any = self._around(attempt.job) if self._around else contextlib.nullcontext()
+            with hook, attempt:
+                value = handler(attempt.job)
+                if inspect.isawaitable(value):  # A lambda may return a coroutine.
+                    waiting = _await_for_thread(attempt, value)
+                    if raised := asyncio.run_coroutine_threadsafe(waiting, self.loop()).result():
+                        raise raised[0]
+                else:
+                    _refuse_generator(value)
         except BaseException as error:
-            return error
+            attempt.error = error
+
+    async def _call_async(self, attempt: Attempt, handler: Handler) -> None:
+        try:
+            attempt.task = asyncio.current_task()
+            attempt.begin()
+            hook: Any = self._around(attempt.job) if self._around else contextlib.nullcontext()
+            if hasattr(hook, "__enter__"):
+                with hook, attempt:
+                    await _run_to_end(handler(attempt.job))
+            else:
+                async with hook:
+                    with attempt:
+                        await _run_to_end(handler(attempt.job))
+        except BaseException as error:
+            attempt.error = error
         finally:
-            self._task = None
-        return None
+            attempt.task = None
+
+
+async def _await_for_thread(attempt: Attempt, value: object) -> list[BaseException]:
+    """Returns the exception, because SystemExit would end the loop."""
+    try:
+        attempt.task = asyncio.current_task()
+        if attempt.job.stop_reason and inspect.iscoroutine(value):
+            value.close()
+        attempt.job.check()
+        await _run_to_end(value)
+    except BaseException as error:
+        return [error]
+    finally:
+        attempt.task = None
+    return []
+
+
+async def _run_to_end(value: object) -> None:
+    while value is not None and inspect.isawaitable(value):
+        value = await value
+    _refuse_generator(value)
+
+
+def _refuse_generator(value: object) -> None:
+    if inspect.isgenerator(value) or inspect.isasyncgen(value):
+        raise TypeError("the handler has returned a generator, which has not run; remove the yield")
+
+
+def _has_yield(function: object) -> bool:
+    return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
+
+
+def is_verdict(error: BaseException) -> bool:
+    """Reports whether a handler has raised the error on purpose."""
+    return isinstance(error, Defer | FinalError | RetryError)
 
 
 def settlement_of(error: BaseException) -> tuple[str, Json]:

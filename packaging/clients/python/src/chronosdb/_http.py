@@ -1,22 +1,19 @@
 """Sends requests: one attempt, the meaning of its failure, and the retries."""
 
-import asyncio
 import contextlib
-import io
+import http.client
 import json
-import math
 import os
 import random
 import re
-import socket
 import ssl
 import time
-from typing import Any, cast
+from collections.abc import Callable
+from functools import cache
+from typing import cast
 from urllib.parse import quote, unquote_plus, urlsplit
 
-import aiohttp
-from aiohttp.connector import Connection
-
+from ._connection import ConnectError, Endpoint, Line, time_left
 from ._errors import (
     AuthError,
     ChronosError,
@@ -26,14 +23,17 @@ from ._errors import (
     UnavailableError,
 )
 from ._kafka import speaks_kafka
-from ._records import Json, encode
+from ._records import Json
 from ._settings import Settings, log
+from ._threads import Threads
+from ._values import encode
 
 # All times are seconds. A broker that is silent for ATTEMPT_TIMEOUT loses its turn to the next.
 ATTEMPT_TIMEOUT = 10.0
-_CONNECT_TIMEOUT = 3.0
 _PAUSE_MIN, _PAUSE_MAX = 0.05, 2.0
-_STREAMED_FROM = 1 << 20  # bytes; aiohttp warns of a larger body in one piece
+_LINGER = 10.0  # of an idle thread
+_RETRY_AFTER_MAX = 3600
+_TOKEN_CALLS_MAX = 8  # at once
 _PROBLEM = "urn:chronosdb:problem:"
 _URL_ADVICE = "check that the URL is that of the server's --http-addr, whose default port is 8080"
 # The requests that name only one queue, so that nothing else can be missing.
@@ -53,14 +53,27 @@ def queue_path(name: str, route: str) -> str:
 
 
 class Backoff:
-    """The pauses between the attempts of one operation."""
+    """The pauses between the attempts of one operation, and the waits that servers ask for."""
 
-    def __init__(self) -> None:
+    def __init__(self, urls: list[str]) -> None:
         self._limit = _PAUSE_MIN
         self._has_warned = False
+        self._free_at = dict.fromkeys(urls, 0.0)
 
-    def after(self, error: ChronosError) -> float:
-        pause = error._retry_after + random.uniform(self._limit / 2, self._limit)
+    def note(self, url: str, error: ChronosError) -> None:
+        """A quota holds on every broker, but an outage only at its URL."""
+        if error._retry_after:
+            for one in self._free_at if error.status == 429 else [url]:
+                self._free_at[one] = max(self._free_at[one], time.monotonic() + error._retry_after)
+
+    def choose(self, urls: list[str]) -> str:
+        """Returns the first URL that is free, or else the one that is free first."""
+        now = time.monotonic()
+        return min(urls, key=lambda url: max(self._free_at[url], now))
+
+    def pause(self) -> float:
+        asked = max(min(self._free_at.values()) - time.monotonic(), 0)
+        pause = asked + random.uniform(self._limit / 2, self._limit)
         self._limit = min(2 * self._limit, _PAUSE_MAX)
         return pause
 
@@ -70,131 +83,107 @@ class Backoff:
         self._has_warned = True
 
 
-class _Connector(aiohttp.TCPConnector):
-    """Remembers the connection of the latest request, and looks closed to a forked child.
-
-    The child shares the sockets and the selector. If its garbage collector closed a connection,
-    the parent would never get the next response there.
-    """
-
-    def __init__(self, **options: Any) -> None:
-        self._pid = os.getpid()
-        self.latest: Connection | None = None  # until its attempt ends
-        super().__init__(**options)
-
-    @property
-    def closed(self) -> bool:
-        return super().closed or self._pid != os.getpid()
-
-    def __del__(self, *_: Any) -> None:
-        if not self.closed:
-            super().__del__()
-
-    async def connect(self, *args: Any, **kwargs: Any) -> Connection:
-        self.latest = await super().connect(*args, **kwargs)
-        return self.latest
-
-
 class Http:
-    """A pool of connections, which belongs to the event loop that creates it."""
+    """The requests of one client in one process. Any thread may call it."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._turn = 0  # the index of the URL in use
-        self._connector: _Connector | None = None
-        self._session: aiohttp.ClientSession | None = None
+        self.threads = Threads("request", linger=_LINGER)
+        """For requests whose caller cannot wait. Each user has a bound of its own."""
+        tls = cache(settings.tls)
+        self._endpoints = {url: Endpoint(url, tls) for url in settings.urls}
+        self._order = settings.urls  # The first is in use.
+        self._token_calls = Threads("token", limit=_TOKEN_CALLS_MAX, linger=0)
+        # The server counts workers by this header.
+        self._headers = f"User-Agent: chronosdb-python ({os.getpid()})\r\n"
 
-    def _open(self) -> aiohttp.ClientSession:
-        if self._session is None:
-            # The callers bound the connections. A limit would make renewals wait for other calls.
-            self._connector = _Connector(limit=0, ssl=self.settings.tls or True)
-            self._session = aiohttp.ClientSession(
-                connector=self._connector,
-                cookie_jar=aiohttp.DummyCookieJar(),
-                timeout=aiohttp.ClientTimeout(sock_connect=_CONNECT_TIMEOUT),
-                headers={
-                    "Content-Type": "application/json",
-                    # The server counts workers by this header.
-                    "User-Agent": f"chronosdb-python ({os.getpid()})",
-                },
-            )
-        return self._session
+    def close(self) -> None:
+        """Closes the idle connections. A later attempt opens new ones."""
+        for endpoint in self._endpoints.values():
+            endpoint.close()
 
-    async def close(self) -> None:
-        """Closes the connections. A later attempt opens new ones."""
-        session, self._session = self._session, None
-        if session:
-            await session.close()
+    def backoff(self) -> Backoff:
+        return Backoff(self.settings.urls)
 
-    def hang_up(self) -> bool:
-        """Closes the sending side of the latest request, and reports whether it was under way.
-
-        The server then ends a poll, and a response that it has already sent still arrives.
-        """
-        connection = self._connector.latest if self._connector else None
-        if connection is not None and connection.transport:
-            with contextlib.suppress(OSError):  # The request fails by itself.
-                connection.transport.get_extra_info("socket").shutdown(socket.SHUT_WR)
-        return connection is not None
-
-    async def call(self, path: str, body: Json | None = None, *, forever: bool = False) -> Json:
+    def call(self, path: str, body: Json | None = None, *, began: float | None = None) -> Json:
         """Repeats a request while the server is unavailable, until the client's timeout."""
-        deadline = time.monotonic() + (math.inf if forever else self.settings.timeout)
-        seconds = ATTEMPT_TIMEOUT if forever else min(ATTEMPT_TIMEOUT, self.settings.timeout)
-        encoded, backoff = None if body is None else encode(body), Backoff()
+        deadline = (time.monotonic() if began is None else began) + self.settings.timeout
+        if time.monotonic() >= deadline:
+            raise UnavailableError("the call has waited too long behind others; check the server")
+        seconds = min(ATTEMPT_TIMEOUT, self.settings.timeout)
+        encoded, backoff = None if body is None else encode(body), self.backoff()
         while True:
             try:
-                return await self.attempt(path, encoded, seconds)
+                return self.attempt(path, encoded, seconds, backoff)
             except UnavailableError as error:
-                pause = backoff.after(error)
+                pause = backoff.pause()
                 if time.monotonic() + pause >= deadline:
                     raise
-                if not forever:  # A worker warns of an outage itself.
-                    backoff.warn_once(error)
-            await asyncio.sleep(pause)
+                backoff.warn_once(error)
+            time.sleep(pause)
 
-    async def attempt(self, path: str, body: bytes | None, seconds: float) -> Json:
+    def insist(self, path: str, body: Json, gives_up: Callable[[], bool]) -> Json:
+        """Is like `call` without a timeout. It is silent, because a worker warns of an outage."""
+        encoded, backoff = encode(body), self.backoff()
+        while True:
+            try:
+                return self.attempt(path, encoded, ATTEMPT_TIMEOUT, backoff)
+            except UnavailableError:
+                time.sleep(backoff.pause())
+                if gives_up():
+                    raise
+
+    def attempt(
+        self,
+        path: str,
+        body: bytes | None,
+        seconds: float,
+        backoff: Backoff,
+        line: Line | None = None,
+    ) -> Json:
         """Sends a request to one server. If that one fails, the next attempt goes to the next."""
-        turn = self._turn
-        url = self.settings.urls[turn]
+        url = backoff.choose(self._order)
         try:
             try:
-                async with asyncio.timeout(seconds):
-                    return await self._log_in_and_send(url, path, body)
-            except (aiohttp.ClientError, OSError) as error:
-                is_new = not self.settings.have_worked
-                if is_new and _has_hung_up(error) and await speaks_kafka(url, self.settings.tls):
+                return self._log_in_and_send(url, path, body, time.monotonic() + seconds, line)
+            except (http.client.HTTPException, OSError) as error:
+                is_new = not self.settings.have_worked and not (line and line.is_closed)
+                if is_new and _has_hung_up(error) and speaks_kafka(self._endpoints[url]):
                     raise ConfigError(f"{url} is Kafka's port; {_URL_ADVICE}") from None
-                raise _connection_error(url, error) from None  # Its request has the credentials.
+                raise _connection_error(url, error) from None
         except (UnavailableError, ConfigError) as error:
-            self._turn = (turn + 1) % len(self.settings.urls)
+            backoff.note(url, error)
+            self._order = sorted(self._order, key=lambda other: other == url)
             if isinstance(error, ConfigError) and self.settings.have_worked:
                 raise UnavailableError(*error.args) from None  # A proxy may have lost its server.
             raise
-        finally:
-            if self._connector:
-                self._connector.latest = None
 
-    async def _log_in_and_send(self, url: str, path: str, body: bytes | None) -> Json:
-        authorization = await self.settings.authorization()
+    def _log_in_and_send(
+        self, url: str, path: str, body: bytes | None, deadline: float, line: Line | None
+    ) -> Json:
+        def send(authorization: str | None) -> Json:
+            login = f"Authorization: {authorization}\r\n" if authorization else ""
+            endpoint, headers = self._endpoints[url], self._headers + login
+            response, text = endpoint.request(f"/v1/{path}", headers, body, deadline, line)
+            return self._read(url, path, response, text)
+
+        authorization = self._authorization(deadline)
         try:
-            return await self._send(url, path, body, authorization)
+            return send(authorization)
         except AuthError as error:
             if error.status != 401 or not self.settings.forget_token(authorization):
                 raise
-        return await self._send(url, path, body, await self.settings.authorization())
+        return send(self._authorization(deadline))
 
-    async def _send(
-        self, url: str, path: str, body: bytes | None, authorization: str | None
-    ) -> Json:
-        async with self._open().request(
-            "GET" if body is None else "POST",
-            f"{url}/v1/{path}",
-            data=io.BytesIO(body) if body and len(body) > _STREAMED_FROM else body,
-            headers={"Authorization": authorization} if authorization else None,
-            allow_redirects=False,
-        ) as response:
-            text = await response.read()
+    def _authorization(self, deadline: float) -> str | None:
+        if (known := self.settings.authorization) or not self.settings.has_token_callback:
+            return known
+        try:
+            return self._token_calls.call(self.settings.fetch_token, time_left(deadline))
+        except TimeoutError:
+            raise UnavailableError("the token callback has not returned in time") from None
+
+    def _read(self, url: str, path: str, response: http.client.HTTPResponse, text: bytes) -> Json:
         try:
             fields = json.loads(text)
         except ValueError:
@@ -203,8 +192,10 @@ class Http:
         is_ours = isinstance(fields, dict) and (needed is None or needed in fields)
         if response.status != 200 or not is_ours:
             error = _response_error(url, path, response.status, fields, text)
-            with contextlib.suppress(KeyError, ValueError):  # It is absent, or a date.
-                error._retry_after = int(response.headers["Retry-After"])
+            with contextlib.suppress(ValueError):  # It is absent, or a date.
+                error._retry_after = min(
+                    int(response.getheader("Retry-After", "")), _RETRY_AFTER_MAX
+                )
             raise error
         self.settings.have_worked = True
         for warning in fields.get("warnings", ()):
@@ -245,25 +236,26 @@ def _response_error(url: str, path: str, status: int, fields: object, text: byte
 
 
 def _has_hung_up(error: Exception) -> bool:
-    if isinstance(error, aiohttp.ClientConnectorError):  # A TLS handshake is part of connecting.
-        return isinstance(error.os_error, ConnectionResetError | ssl.SSLEOFError)
-    return isinstance(error, aiohttp.ServerDisconnectedError | aiohttp.ClientOSError)
+    # A TLS handshake is part of connecting.
+    cause = error.__cause__ if isinstance(error, ConnectError) else error
+    return isinstance(cause, ConnectionResetError | ssl.SSLEOFError | ssl.SSLZeroReturnError)
 
 
 def _connection_error(url: str, error: Exception) -> ChronosError:
-    if isinstance(error, aiohttp.ClientConnectorCertificateError):
-        return ConfigError(
-            f"{url} has a certificate that cannot be verified ({error.certificate_error}); "
-            "pass its CA's file as ca, and use a host name that the certificate has"
-        )
-    if isinstance(error, aiohttp.ClientSSLError) and "EOF" not in str(error.os_error):
-        return ConfigError(f"{url} refuses TLS ({error.os_error}); check if it needs http://")
-    if isinstance(error, aiohttp.ClientResponseError | aiohttp.InvalidURL):
+    if isinstance(error, ConnectError):
+        cause = error.__cause__
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            return ConfigError(
+                f"{url} has a certificate that cannot be verified ({cause}); "
+                "pass its CA's file as ca, and use a host name that the certificate has"
+            )
+        if isinstance(cause, ssl.SSLError) and not _has_hung_up(error):
+            return ConfigError(f"{url} refuses TLS ({cause}); check if it needs http://")
+        why = getattr(cause, "strerror", None) or type(cause).__name__
+        return UnavailableError(f"cannot reach {url} ({why}); start the server, or {_URL_ADVICE}")
+    if not isinstance(error, OSError | http.client.IncompleteRead):
         return ConfigError(f"{url} does not speak HTTP; {_URL_ADVICE}")
-    if isinstance(error, aiohttp.ClientConnectorError):
-        cause = error.os_error.strerror or type(error.os_error).__name__
-        return UnavailableError(f"cannot reach {url} ({cause}); start the server, or {_URL_ADVICE}")
     what = "not responded in time" if isinstance(error, TimeoutError) else "closed the connection"
     failure = UnavailableError(f"{url} has {what}; check the server, and {_URL_ADVICE}")
-    failure._is_in_doubt = not isinstance(error, aiohttp.ConnectionTimeoutError)
+    failure._is_in_doubt = True
     return failure

@@ -1,12 +1,12 @@
 """What a handler gets, and what it may raise."""
 
-import json
 import threading
 from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Any, Literal, TypeAlias
 
 from ._records import Duration, Json, decode_field, duration_text, seconds_of, time_of
+from ._values import decode
 
 StopReason: TypeAlias = Literal["lost", "cancelled", "shutdown"]
 
@@ -48,7 +48,7 @@ class Job:
 
     def __init__(self, fields: Json) -> None:
         self._fields = fields
-        self._stopped = threading.Event()
+        self._sleepers: list[threading.Event] = []
         self.topic: str = fields["topic"]
         self.partition: int = fields["partition"]
         self.offset: int = fields["offset"]
@@ -65,8 +65,8 @@ class Job:
     def data(self) -> Any:
         """The value as JSON. If it is not JSON, the job fails for good."""
         try:
-            return json.loads(self.raw)
-        except ValueError as error:
+            return decode(self.raw)
+        except (ValueError, RecursionError) as error:
             raise FinalError(f"the job's value is not JSON ({error}); read job.raw") from None
 
     @cached_property
@@ -86,7 +86,12 @@ class Job:
 
     def sleep(self, seconds: float | timedelta) -> None:
         """Blocks like `time.sleep`, but raises `JobStopped` as soon as the job must stop."""
-        self._stopped.wait(seconds_of("seconds", seconds))
+        self._sleepers.append(stopped := threading.Event())
+        try:
+            self.check()
+            stopped.wait(min(seconds_of("seconds", seconds), threading.TIMEOUT_MAX))
+        finally:
+            self._sleepers.remove(stopped)
         self.check()
 
     def __repr__(self) -> str:
@@ -95,4 +100,5 @@ class Job:
 
     def _stop(self, reason: StopReason) -> None:
         self.stop_reason = reason
-        self._stopped.set()
+        for stopped in self._sleepers.copy():
+            stopped.set()

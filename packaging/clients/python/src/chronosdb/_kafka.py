@@ -1,31 +1,27 @@
 """Recognizes Kafka's port, which hangs up on HTTP just as a proxy without a server does."""
 
-import asyncio
-import ssl
 import struct
-from urllib.parse import urlsplit
+import time
 
-_TIMEOUT = 2.0  # seconds
+from ._connection import Endpoint, time_left
+
+_TIMEOUT = 1.0  # seconds
 _CORRELATION_ID = b"port"
 # The length, the key and the version of ApiVersions, which needs no login, and no client ID.
 _REQUEST = struct.pack(">ihh4sh", 10, 18, 0, _CORRELATION_ID, -1)
 
 
-async def speaks_kafka(url: str, tls: ssl.SSLContext | None) -> bool:
+def speaks_kafka(endpoint: Endpoint) -> bool:
     """Tries with and without TLS, because a URL with the wrong port may have either scheme."""
-    parts = urlsplit(url)
-    port = parts.port or (443 if parts.scheme == "https" else 80)
-    return any(await asyncio.gather(*(_ask(parts.hostname, port, x) for x in (False, tls or True))))
+    return _ask(endpoint, False) or _ask(endpoint, True)
 
 
-async def _ask(host: str | None, port: int, tls: ssl.SSLContext | bool) -> bool:
+def _ask(endpoint: Endpoint, is_secure: bool) -> bool:
+    deadline = time.monotonic() + _TIMEOUT
     try:
-        async with asyncio.timeout(_TIMEOUT):
-            reader, writer = await asyncio.open_connection(host, port, ssl=tls)
-            try:
-                writer.write(_REQUEST)
-                return (await reader.readexactly(8))[4:] == _CORRELATION_ID
-            finally:
-                writer.transport.abort()
-    except (OSError, EOFError):
+        with endpoint.connect(is_secure, deadline) as sock, sock.makefile("rb") as response:
+            sock.settimeout(time_left(deadline))
+            sock.sendall(_REQUEST)
+            return response.read(8)[4:] == _CORRELATION_ID
+    except OSError:
         return False

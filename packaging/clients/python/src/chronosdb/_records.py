@@ -1,14 +1,16 @@
 """Converts between an application's values and the JSON of the HTTP API. Nothing here does I/O."""
 
 import base64
-import json
+import re
 import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from types import MappingProxyType
 from typing import Any, Literal, Self, TypeAlias, TypedDict, Unpack
 
 from ._errors import ChronosError, InvalidError
+from ._values import check_value, encode, value_text
 
 Json: TypeAlias = dict[str, Any]
 Duration: TypeAlias = timedelta | str
@@ -16,6 +18,9 @@ Duration: TypeAlias = timedelta | str
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _MILLISECOND = timedelta(milliseconds=1)
+_UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
+_AMOUNT = re.compile(r"([0-9]+(?:\.[0-9]+)?)(ms|[smhdw])")
+_DURATION_MS_MAX = 10**12  # about 31 years; more is a Unix time by mistake
 
 
 class JobOptions(TypedDict, total=False):
@@ -55,8 +60,6 @@ class QueueSettings(TypedDict, total=False):
     """Lengthens a retry's wait at random by up to this share. The default is 0.2; tests want 0."""
     lock: Duration
     dead_letter_retention: Duration
-    replace_jobs: bool
-    """Deprecated: a job always replaces the earlier ones with its ID, and False is refused."""
     unique: bool
     ordered: bool
     fair: bool
@@ -85,10 +88,23 @@ _DURATIONS = {
 
 
 class NewJob:
-    """One job of `add_many`, with the arguments of `add`."""
+    """One job of `add_many`, with the arguments of `add`. It keeps their present values."""
 
     def __init__(self, data: object, **options: Unpack[JobOptions]) -> None:
-        self.data, self.options = data, options
+        self._data, self._options = data, options
+        self._fields: Json | InvalidError
+        try:
+            self._fields = _job_fields(data, options)
+        except InvalidError as error:  # It becomes this job's result.
+            self._fields = error
+
+    @property
+    def data(self) -> object:
+        return self._data
+
+    @property
+    def options(self) -> Mapping[str, object]:
+        return MappingProxyType(self._options)
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +112,7 @@ class Added:
     """A job that the server has stored."""
 
     due: datetime | None
-    """The first due time of a scheduled job. It is `None` if a response was lost."""
+    """The first due time of a scheduled job. It is `None` with `tx`, or after a lost response."""
     duplicate: bool
     """The queue already had the given `idempotency_key`, from an earlier call or a retry."""
 
@@ -104,6 +120,12 @@ class Added:
     def _of(cls, receipt: Json, record: "Record") -> Self:
         # A duplicate of a random key means that an earlier attempt of this call has succeeded.
         return cls(time_of(receipt.get("due_ms")), receipt["duplicate"] and record.has_own_key)
+
+
+class BatchError(ChronosError):
+    """Some jobs of `add_many` have failed. `results` has the outcome of each job, in order."""
+
+    results: Sequence[Added | ChronosError] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +144,7 @@ class JobStatus:
     """Why the latest failed attempt of this job, or of its latest run, has failed."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Record:
     """A job or a cancellation that is ready to be sent."""
 
@@ -138,38 +160,77 @@ def check_names(options: Mapping[str, object], shape: type, kind: type[ChronosEr
         raise kind(f"unknown option {min(unknown)}; the options are {known}")
 
 
-def job_record(job: NewJob) -> Record:
+def job_record(job: NewJob, *, is_for_outbox: bool = False) -> Record | InvalidError:
     if not isinstance(job, NewJob):
-        raise InvalidError(f"add_many has got a {type(job).__name__}; give NewJob(data, ...)")
-    check_names(job.options, JobOptions, InvalidError)
-    given: Json = {name: value for name, value in job.options.items() if value is not None}
+        return InvalidError(f"add_many has got a {type(job).__name__}; give NewJob(data, ...)")
+    if isinstance(job._fields, InvalidError):
+        return job._fields
+    if is_for_outbox:
+        try:
+            _check_unattended(job.options)
+        except InvalidError as error:
+            return error
+    return _record(job._fields, job._options.get("id"))
+
+
+def cancel_record(id: str, idempotency_key: str | None) -> Record:
+    fields: Json = {"schedule": {"cancel": _require_name("id", id)}}
+    if idempotency_key is not None:
+        fields["idempotency_key"] = _require_name("idempotency_key", idempotency_key)
+    return _record(fields, id)
+
+
+def _record(fields: Json, id: str | None) -> Record:
+    """Each call gets a key of its own, even for the same `NewJob`."""
+    if "idempotency_key" in fields:
+        return Record(encode(fields), id, True)
+    return Record(encode({"idempotency_key": secrets.token_urlsafe(16), **fields}), id, False)
+
+
+def _job_fields(data: object, options: JobOptions) -> Json:
+    check_names(options, JobOptions, InvalidError)
+    given: Json = {name: value for name, value in options.items() if value is not None}
     if isinstance(given.get("delay"), datetime):
         raise InvalidError("delay is a datetime; give a due time as the option at")
     if given.keys() & {"cron", "every"} and not given.get("id"):
         why = "without one, each start adds it again, and cancel() cannot name it"
         raise InvalidError(f"a recurring job needs the option id; {why}")
-    key = given.pop("key", None)
-    record: Json = {"idempotency_key": given.pop("idempotency_key", secrets.token_urlsafe(16))}
-    if isinstance(job.data, bytes | bytearray | memoryview):
-        record |= _field("value", bytes(job.data))
+    if isinstance(data, bytes | bytearray | memoryview):
+        fields = _field("value", bytes(data))
     else:  # The server would store a string without its quotes, so it gets the JSON as text.
-        record["value"] = encode(job.data).decode()
-    if key is not None:
-        record |= _field("key", key)
-    if headers := given.pop("headers", None):
-        record["headers"] = [
-            {"name": name, **_field("value", value, f"the header {name}")}
-            for name, value in headers.items()
-        ]
+        fields = {"value": value_text("data", data)}
+    if "idempotency_key" in given:
+        fields["idempotency_key"] = _require_name("idempotency_key", given.pop("idempotency_key"))
+    if "key" in given:
+        fields |= _field("key", given.pop("key"))
+    if "headers" in given:
+        fields["headers"] = _header_list(given.pop("headers"))
+    if "id" in given:
+        _require_name("id", given["id"])
     if given:
-        record["schedule"] = {_SCHEDULE_FIELDS[n]: _convert(n, v) for n, v in given.items()}
-    id = require_text("id", given["id"]) if "id" in given else None
-    return Record(encode(record), id, job.options.get("idempotency_key") is not None)
+        fields["schedule"] = {_SCHEDULE_FIELDS[n]: _convert(n, v) for n, v in given.items()}
+    return fields
 
 
-def cancel_record(id: str) -> Record:
-    record = {"idempotency_key": secrets.token_urlsafe(16), "schedule": {"cancel": id}}
-    return Record(encode(record), require_text("id", id), False)
+def _header_list(headers: object) -> list[Json]:
+    if not isinstance(headers, Mapping):
+        raise InvalidError(f"headers has the type {type(headers).__name__}; give a dict")
+    return [
+        {"name": require_text("a header's name", name), **_field("value", v, f"the header {name}")}
+        for name, v in headers.items()
+    ]
+
+
+def _check_unattended(options: Mapping[str, object]) -> None:
+    """The server sees a row of the outbox only after the commit, when no caller can be told."""
+    given = {name: value for name, value in options.items() if value is not None}
+    if {"delay", "at"} <= given.keys():
+        raise InvalidError("a job has both delay and at; give one of them")
+    for name, value in given.items():
+        if name in _DURATIONS:
+            check_plain_duration(name, value)
+        elif name in ("at", "deadline", "start", "until") and not isinstance(value, datetime):
+            raise InvalidError(f"{name} is {value!r}; give a datetime with a time zone")
 
 
 def queue_fields(settings: QueueSettings) -> Json:
@@ -180,6 +241,9 @@ def queue_fields(settings: QueueSettings) -> Json:
 def priority_list(priorities: Sequence[str] | Mapping[str, int]) -> list[Json]:
     if isinstance(priorities, str):
         raise InvalidError('priorities must be a list of queues, such as ["urgent", "bulk"]')
+    check_value(
+        "priorities", dict(priorities) if isinstance(priorities, Mapping) else [*priorities]
+    )
     if isinstance(priorities, Mapping):
         return [{"topic": name, "weight": weight} for name, weight in priorities.items()]
     return [{"topic": name} for name in priorities]
@@ -214,14 +278,6 @@ def _current_job(topic: Json) -> Json:
     return jobs[-1] if jobs and not is_undelivered else {}
 
 
-def encode(value: object) -> bytes:
-    try:
-        text = json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
-        return text.encode()
-    except (TypeError, ValueError) as error:
-        raise InvalidError(f"a value is not JSON: {error}; convert it, or pass bytes") from None
-
-
 def decode_field(fields: Json, name: str) -> str | bytes | None:
     """Returns a field of a response, which is bytes only if it is not UTF-8."""
     encoded = fields.get(name + "_base64")
@@ -230,11 +286,22 @@ def decode_field(fields: Json, name: str) -> str | bytes | None:
 
 def duration_text(name: str, value: object) -> str:
     if isinstance(value, timedelta):
-        return f"{-(-value // _MILLISECOND)}ms"  # Rounded up, so that no job is early.
+        return f"{-(value // -_MILLISECOND)}ms"  # Rounded up, so that no job is early.
     # A number could be seconds or milliseconds.
     if isinstance(value, str) and (value == "0" or not value.replace(".", "").isdigit()):
-        return value
+        return require_text(name, value)
     raise InvalidError(f'{name} is {value!r}; give a timedelta, or text with a unit, such as "90s"')
+
+
+def check_plain_duration(name: str, value: object) -> None:
+    """For a duration that no server checks in time. It allows only the commonest spellings."""
+    text = duration_text(name, value)
+    amounts = text.removeprefix("-") if name == "delay" else text  # That job is due at once.
+    if text != "0" and (not amounts or _AMOUNT.sub("", amounts)):
+        advice = 'give a timedelta from 0, or numbers with w, d, h, m, s or ms, such as "1h30m"'
+        raise InvalidError(f"{name} is {value!r}; {advice}")
+    if sum(float(n) * _UNIT_MS[unit] for n, unit in _AMOUNT.findall(amounts)) >= _DURATION_MS_MAX:
+        raise InvalidError(f"{name} is {value!r}, which is over 30 years; give a shorter one")
 
 
 def seconds_of(name: str, value: float | timedelta) -> float:
@@ -257,11 +324,15 @@ def _convert(name: str, value: object) -> object:
     if name in _DURATIONS:
         return duration_text(name, value)
     if not isinstance(value, datetime):
+        check_value(name, value)
         return value
     if value.utcoffset() is None:
         advice = "give it one, as in datetime.now(UTC)"
         raise InvalidError(f"{name} has no time zone, and tz= does not apply to {name}; {advice}")
-    return value.astimezone(UTC).isoformat()
+    try:
+        return value.astimezone(UTC).isoformat()
+    except OverflowError:
+        raise InvalidError(f"{name} is {value}, which is outside the calendar in UTC") from None
 
 
 def _field(name: str, value: object, label: str | None = None) -> Json:
@@ -272,5 +343,12 @@ def _field(name: str, value: object, label: str | None = None) -> Json:
 
 def require_text(name: str, value: object) -> str:
     if isinstance(value, str):
+        check_value(name, value)
         return value
     raise InvalidError(f"{name} has the type {type(value).__name__}; give a string")
+
+
+def _require_name(name: str, value: object) -> str:
+    if text := require_text(name, value):
+        return text
+    raise InvalidError(f"{name} is empty; give at least one character")

@@ -9,11 +9,13 @@ import re
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
+from pathlib import Path
 from typing import TypedDict
 from urllib.parse import urlsplit
 
 from ._errors import ConfigError, UnavailableError
 from ._records import check_names, seconds_of
+from ._threads import spare_loop
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 _TIMEOUT = 30.0
@@ -41,34 +43,45 @@ class Settings:
         if not self.urls or not self.timeout:
             raise ConfigError("a client needs at least one URL, and a timeout above 0")
         self.have_worked = False  # A request has succeeded, so the URLs are probably right.
-        self.tls = _tls_context(options.get("ca"))
+        self.loop: asyncio.AbstractEventLoop | None = None  # that of AsyncClient's latest call
+        self._ca = _read_ca(options.get("ca"))
         user, password, token = options.get("user"), options.get("password"), options.get("token")
         if (user is None) != (password is None) or (user is not None and token is not None):
             raise ConfigError("give either both user and password, or a token")
-        self._fetch_token = token if callable(token) else None
-        self._authorization = _bearer(token) if isinstance(token, str) else None
+        self._token_callback = token if callable(token) else None
+        self.has_token_callback = callable(token)
+        self.authorization = None if token is None or callable(token) else _bearer(token)
         if user is not None:
-            self._authorization = (
-                "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
-            )
+            self.authorization = "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
-    async def authorization(self) -> str | None:
-        """Returns the value of the header Authorization."""
-        if self._fetch_token and self._authorization is None:
-            try:
-                token = await asyncio.to_thread(self._fetch_token)
-                text = await token if inspect.isawaitable(token) else token
-            except Exception as error:  # Its text may quote the identity provider's secrets.
-                name = type(error).__name__
-                raise UnavailableError(f"the token callback has raised {name}") from None
-            self._authorization = _bearer(text)
-        return self._authorization
+    def tls(self) -> ssl.SSLContext:
+        """Each process makes its own context, because gevent may replace `ssl` after a fork."""
+        if isinstance(self._ca, ssl.SSLContext):
+            return self._ca
+        return ssl.create_default_context(cadata=self._ca)
+
+    def fetch_token(self) -> str:
+        """Returns the value of the header Authorization, and calls the callback if it must."""
+        if known := self.authorization:  # Another thread has been faster.
+            return known
+        assert self._token_callback
+        try:
+            token = self._token_callback()
+            if inspect.isawaitable(token):
+                loop = self.loop if self.loop and self.loop.is_running() else spare_loop.get()
+                waiting = asyncio.wait_for(token, self.timeout)
+                token = asyncio.run_coroutine_threadsafe(waiting, loop).result(self.timeout)
+        except Exception as error:  # Its text may quote the identity provider's secrets.
+            name = type(error).__name__
+            raise UnavailableError(f"the token callback has raised {name}") from None
+        self.authorization = fresh = _bearer(token)
+        return fresh
 
     def forget_token(self, refused: str | None) -> bool:
         """Reports whether the next request may have another token."""
-        if self._fetch_token and self._authorization == refused:
-            self._authorization = None
-        return self._fetch_token is not None
+        if self.has_token_callback and self.authorization == refused:
+            self.authorization = None
+        return self.has_token_callback
 
 
 def _check_url(url: str) -> str:
@@ -77,7 +90,8 @@ def _check_url(url: str) -> str:
         raise ConfigError("a URL must not have credentials; pass them as user and password")
     try:
         parts = urlsplit(url)
-        is_valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+        is_valid: object = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+        is_valid = is_valid and re.fullmatch(rb"[!-~]+", (parts.hostname or "").encode("idna"))
     except ValueError:
         is_valid = False
     if not is_valid or "?" in url or "#" in url:
@@ -86,13 +100,15 @@ def _check_url(url: str) -> str:
     return url
 
 
-def _tls_context(ca: str | os.PathLike[str] | ssl.SSLContext | None) -> ssl.SSLContext | None:
+def _read_ca(ca: str | os.PathLike[str] | ssl.SSLContext | None) -> str | ssl.SSLContext | None:
     if ca is None or isinstance(ca, ssl.SSLContext):
         return ca
     try:
-        return ssl.create_default_context(cafile=ca)
-    except OSError as error:
+        text = Path(ca).read_text("ascii", "ignore")
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
+    except (OSError, ValueError) as error:
         raise ConfigError(f"ca must name a file with PEM certificates: {error}") from None
+    return text
 
 
 def _bearer(token: object) -> str:

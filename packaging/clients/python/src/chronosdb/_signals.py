@@ -1,5 +1,6 @@
 """Passes SIGTERM and SIGINT to the workers for which the main thread waits in `work`."""
 
+import _thread
 import contextlib
 import os
 import signal
@@ -8,9 +9,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from ._errors import InvalidError
-from ._worker import AsyncWorker
+from ._worker import Supervisor
 
-_workers: set[AsyncWorker] = set()
+_workers: set[Supervisor] = set()
 _previous: dict[int, Any] = {}  # the application's handlers
 
 
@@ -20,7 +21,7 @@ def require_main_thread() -> None:
 
 
 @contextlib.contextmanager
-def stopping_at_signals(worker: AsyncWorker) -> Iterator[None]:
+def stopping_at_signals(worker: Supervisor) -> Iterator[None]:
     if not _workers:
         for number in signal.SIGTERM, signal.SIGINT:
             _previous[number] = signal.signal(number, _interrupt)
@@ -34,9 +35,9 @@ def stopping_at_signals(worker: AsyncWorker) -> Iterator[None]:
 
 
 def _interrupt(*_: object) -> None:
-    # This runs between any two statements, so it raises nothing and changes no state itself.
+    # This runs between any two statements, even those that hold a lock, so it takes none.
     for worker in _workers:
-        worker._loop.call_soon_threadsafe(worker._interrupt)
+        _thread.start_new_thread(worker.interrupt, ())
 
 
 def _restore() -> None:

@@ -9,8 +9,9 @@ from datetime import datetime
 from typing import Self
 
 from ._errors import ConfigError
-from ._records import Duration, Json, duration_text, encode
-from ._sync import Client, _background
+from ._records import Duration, Json, duration_text
+from ._sync import Client
+from ._values import encode
 
 _STOP_TIMEOUT = 10  # seconds
 _ADVANCE_TIMEOUT = 600.0
@@ -70,11 +71,9 @@ class Server:
         self.close()
 
     def _request(self, path: str, body: Json | None) -> Json:
-        async def send() -> Json:  # only once, because a repeated advance would count twice
-            http = self.client._async._connections().http
-            return await http.attempt(path, encode(body) if body else None, _ADVANCE_TIMEOUT)
-
-        return _background.run(send())
+        """Tries only once, because a repeated advance would count twice."""
+        http = self.client._state().http
+        return http.attempt(path, encode(body) if body else None, _ADVANCE_TIMEOUT, http.backoff())
 
     def _read_banner(self) -> tuple[str, str] | None:
         banner = ""

@@ -1,0 +1,145 @@
+"""What the blocking client and the one for asyncio share. They differ only in how they wait."""
+
+import asyncio
+import contextvars
+from collections.abc import Iterable, Sequence
+from datetime import timedelta
+from functools import partial
+from typing import Unpack
+from urllib.parse import urlencode
+
+from . import _records
+from ._errors import ChronosError, InvalidError
+from ._handlers import Around, Caller, Handle, Handler
+from ._http import Http, queue_path
+from ._records import Added, BatchError, JobStatus, NewJob, QueueSettings, Record
+from ._sender import Result, Sender
+from ._settings import DEFAULT_URL, ClientOptions, Settings
+from ._shift import Shift
+from ._threads import PerProcess, Threads
+from ._worker import Supervisor
+
+_ASYNC_CALLS_MAX = 64  # of `declare` and `get` at once
+_LINGER = 10.0  # seconds
+
+
+class State:
+    """What a client has in one process."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.http = Http(settings)
+        self.async_calls = Threads("call", limit=_ASYNC_CALLS_MAX, linger=_LINGER)
+        self._senders: dict[str, Sender] = {}  # by queue
+
+    def sender(self, queue: str) -> Sender:
+        return self._senders.get(queue) or self._senders.setdefault(queue, Sender(self.http, queue))
+
+    def close(self) -> None:
+        # The senders stay, so that a call that comes meanwhile overtakes none of theirs.
+        for sender in list(self._senders.values()):
+            sender.flush()
+        self.http.close()
+
+
+class BaseClient:
+    def __init__(
+        self, url: str | Sequence[str] = DEFAULT_URL, **options: Unpack[ClientOptions]
+    ) -> None:
+        self._settings = Settings(url, options)
+        self._states = PerProcess(partial(State, self._settings))
+
+    def _state(self) -> State:
+        return self._states.get()
+
+    def _supervisor(
+        self,
+        handles: Sequence[Handle],
+        around: Around | None,
+        grace: float | timedelta,
+        loop: asyncio.AbstractEventLoop | None,
+        *,
+        drains: bool = False,
+    ) -> Supervisor:
+        self._check(handles)
+        seconds = _records.seconds_of("grace", grace)
+        # Each job gets a copy. As with threads, those of a blocking worker inherit nothing.
+        context = contextvars.copy_context() if loop or drains else contextvars.Context()
+        shift = Shift(self._state().http, Caller(around, loop, context), drains=drains)
+        return Supervisor(shift, handles, 0 if drains else seconds)
+
+    def _check(self, handles: Sequence[Handle]) -> None:
+        if not handles or not all(isinstance(handle, Handle) for handle in handles):
+            raise InvalidError("give one argument for each queue, as in work(mails.handle(send))")
+        names = [(handle.group, handle.topic) for handle in handles]
+        for handle in handles:
+            if handle.client is not self:
+                raise InvalidError(f"the queue {handle.topic} is another client's; use that one")
+            if names.count((handle.group, handle.topic)) > 1:
+                raise InvalidError(f"the queue {handle.topic} has two handlers; give it one")
+
+
+class Batch:
+    """The jobs of one `add_many`. `records` has the valid ones."""
+
+    def __init__(self, jobs: Iterable[NewJob], *, is_for_outbox: bool) -> None:
+        self._all = [_records.job_record(job, is_for_outbox=is_for_outbox) for job in jobs]
+        self.records = [one for one in self._all if isinstance(one, Record)]
+        for index, one in enumerate(self._all if is_for_outbox else ()):
+            if isinstance(one, InvalidError):
+                raise InvalidError(f"no job is added, because of the one at index {index}: {one}")
+
+    def outcome(self, sent: Sequence[Result]) -> list[Added]:
+        rest = iter(sent)
+        results = [next(rest) if isinstance(one, Record) else one for one in self._all]
+        added = [result for result in results if isinstance(result, Added)]
+        for index, result in enumerate(results):
+            if isinstance(result, ChronosError):
+                count = f"{len(results) - len(added)} of {len(results)} jobs have failed"
+                error = BatchError(f"{count}, first the one at index {index}: {result}")
+                error.results = results
+                raise error from result
+        return added
+
+
+def only(result: Result) -> Added:
+    if isinstance(result, ChronosError):
+        raise result
+    return result
+
+
+def record_of(job: NewJob, *, is_for_outbox: bool) -> Record:
+    record = _records.job_record(job, is_for_outbox=is_for_outbox)
+    if isinstance(record, InvalidError):
+        raise record
+    return record
+
+
+class BaseQueue:
+    def __init__(self, client: BaseClient, name: str, group: str | None) -> None:
+        self._client, self.name, self.group = client, name, name if group is None else group
+        for one in self.name, self.group:
+            if not isinstance(one, str) or one in ("", ".", "..") or not one.isprintable():
+                raise InvalidError(f"{one!r} cannot be the name of a queue or of a group")
+
+    def handle(self, handler: Handler, *, concurrency: int = 1) -> Handle:
+        """Gives the queue a handler, for the client's `work`, `start` or `drain`.
+
+        The queues of one group share a poll, and the sum of their slots.
+        """
+        return Handle(self._client, self.group, self.name, handler, concurrency)
+
+    def _handle_group(self, handler: Handler, concurrency: int) -> Handle:
+        return Handle(self._client, self.group, None, handler, concurrency)
+
+    def _declare(self, settings: QueueSettings, began: float | None = None) -> None:
+        http, priorities = self._client._states.get().http, settings.get("priorities")
+        limits = None if priorities is None else {"priorities": _records.priority_list(priorities)}
+        names = {"name": self.name, "group": self.group, "update": True}
+        http.call("queues", _records.queue_fields(settings) | names, began=began)
+        if limits:
+            http.call(queue_path(self.group, "limits"), limits)
+
+    def _get(self, id: str, began: float | None = None) -> JobStatus | None:
+        query = {"topic": self.name, "id": _records.require_text("id", id)}
+        path = "schedules/history?" + urlencode(query)
+        return _records.status_of(self._client._states.get().http.call(path, began=began))
