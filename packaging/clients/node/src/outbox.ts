@@ -4,7 +4,7 @@ import type { Encoded } from './record.js';
 
 /** A `Client` of node-postgres, or the result of `pool.connect()`, after its BEGIN. */
 export interface Transaction {
-  query(text: string, values: unknown[]): Promise<unknown>;
+  query(text: string, values?: unknown[]): Promise<unknown>;
   /** A pool lacks this method. It would insert the row outside the transaction. */
   escapeLiteral(text: string): string;
 }

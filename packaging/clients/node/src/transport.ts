@@ -1,7 +1,7 @@
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { createSecureContext } from 'node:tls';
-import { URL } from 'node:url';
+import { URL, urlToHttpOptions } from 'node:url';
 
 import {
   ChronosError,
@@ -57,6 +57,7 @@ const BACKOFF_MAX_MS = 2000;
 /** A warning is not repeated within this time, unless WARNINGS_MAX others have come. */
 const WARNING_PAUSE_MS = 60_000;
 const WARNINGS_MAX = 100;
+const USER_AGENT = `chronosdb-node (${process.pid})`;
 const OPTIONS = ['user', 'password', 'token', 'ca', 'cert', 'key', 'timeoutMs', 'logger'];
 /** A field that each success of a route has. It tells ChronosDB from another server's status 200. */
 const SUCCESS_FIELDS: Record<string, string> = {
@@ -145,6 +146,8 @@ export class Transport {
   readonly timeoutMs: number;
   readonly #urls: string[];
   readonly #options: ClientOptions;
+  /** The parts of each URL, because parsing it for each request is slow. */
+  readonly #targets: http.RequestOptions[];
   /** For each URL, when the wait ends that its last failure has asked for. */
   readonly #freeAt: number[];
   readonly #plain: http.Agent;
@@ -170,6 +173,15 @@ export class Transport {
     const pooling = { keepAlive: true, timeout: IDLE_MS, lookup: patientLookup() };
     this.#plain = new http.Agent(pooling);
     this.#secure = new https.Agent({ ...pooling, ...this.#tls });
+    this.#targets = this.#urls.map((url) => {
+      const { protocol, hostname, port, path } = urlToHttpOptions(new URL(`${url}/v1/`));
+      return {
+        host: hostname,
+        port,
+        path,
+        agent: protocol === 'https:' ? this.#secure : this.#plain,
+      };
+    });
   }
 
   log(message: string): void {
@@ -218,7 +230,7 @@ export class Transport {
     const url = this.#urls[index]!;
     const authorization = this.#authorization ?? (await this.#authorize());
     try {
-      const body = await this.#exchange(url, request, authorization);
+      const body = await this.#exchange(index, request, authorization);
       this.#hasSucceeded = true;
       for (const warning of body.warnings ?? []) this.warn(warning);
       return body as R;
@@ -263,17 +275,18 @@ export class Transport {
     return this.#authorization;
   }
 
-  #exchange(url: string, request: Request, authorization?: string) {
+  #exchange(index: number, request: Request, authorization?: string) {
+    const [url, target] = [this.#urls[index]!, this.#targets[index]!];
     const { path, body, abort, limitMs = Math.min(ATTEMPT_MS, this.timeoutMs) } = request;
-    const headers: http.OutgoingHttpHeaders = { 'User-Agent': `chronosdb-node (${process.pid})` };
+    const headers: http.OutgoingHttpHeaders = { 'User-Agent': USER_AGENT };
     if (body !== undefined) headers['Content-Type'] = 'application/json';
     if (authorization) headers.Authorization = authorization;
-    const agent = url.startsWith('https:') ? this.#secure : this.#plain;
-    const options = { method: body === undefined ? 'GET' : 'POST', headers, agent };
+    const method = body === undefined ? 'GET' : 'POST';
+    const options = { ...target, path: target.path + path, method, headers };
     let cleanUp = () => {};
     return new Promise<{ warnings?: string[] }>((resolve, reject) => {
       if (abort?.isSet) throw new Error('the request was aborted');
-      const sent = (agent === this.#secure ? https : http).request(`${url}/v1/${path}`, options);
+      const sent = (target.agent === this.#secure ? https : http).request(options);
       const giveUp = () => sent.destroy(new Error('no response in time'));
       let timer = setTimeout(giveUp, limitMs);
       // Closing only the sending side ends a poll, and still lets its response be read. A full
@@ -290,11 +303,11 @@ export class Transport {
         forget?.();
       };
       sent.on('error', reject).on('response', (response) => {
-        let text = '';
-        response.setEncoding('utf8').on('error', reject);
-        response.on('data', (chunk: string) => (text += chunk));
+        const chunks: Buffer[] = [];
+        response.on('error', reject).on('data', (chunk: Buffer) => chunks.push(chunk));
         response.on('end', () => {
           cleanUp(); // Another request may get the socket now.
+          const text = (chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks)).toString();
           const [status, parsed] = [response.statusCode ?? 0, parseJson(text)];
           if (isSuccess(path, status, parsed)) resolve(parsed);
           else reject(responseError(url, path, status, parsed, response.headers['retry-after']));

@@ -305,7 +305,7 @@ test("within a group, a job reaches only its own queue's handler", async () => {
 
 test('with tx, a call inserts rows that the server takes, or refuses all of them', async (t) => {
   const { queue } = await open('outbox');
-  const query = t.mock.fn(async (/** @type {string} */ _, /** @type {unknown[]} */ _values) => {});
+  const query = t.mock.fn(async (/** @type {string} */ _, /** @type {unknown[]=} */ _values) => {});
   const tx = { query, escapeLiteral: String };
   /** @type {object[]} */
   const wrong = [{ delay: '14 dayz' }, { delay: '14' }, { delay: Date.now() }, { at: 'soon' }];

@@ -1,0 +1,71 @@
+// Runs the outbox with node-postgres and Debian's PostgreSQL.
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chownSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { createInterface } from 'node:readline';
+import { test } from 'node:test';
+
+import { startServer } from 'chronosdb/testing';
+import postgres from 'pg';
+
+import { markPaid } from '../../../../../docs/examples/node/reminders-in-postgres.js';
+
+const VERSIONS = '/usr/lib/postgresql';
+const NOBODY = 65534;
+const binary = process.env.CHRONOS_BIN;
+
+/** Starts a server that has only a Unix socket, and returns its URL. */
+async function startPostgres(t) {
+  const bin = `${VERSIONS}/${Math.max(...readdirSync(VERSIONS).map(Number))}/bin`;
+  const cwd = mkdtempSync(`${tmpdir()}/postgres-`);
+  const user = process.getuid() === 0 ? { uid: NOBODY, gid: NOBODY } : {}; // It refuses root.
+  if (user.uid) chownSync(cwd, NOBODY, NOBODY);
+  execFileSync(`${bin}/initdb`, ['-D', cwd, '-U', 'shop', '-A', 'trust', '-N'], { cwd, ...user });
+  const server = spawn(`${bin}/postgres`, ['-D', cwd, '-k', cwd, '-h', ''], { cwd, ...user });
+  const exited = once(server, 'exit');
+  t.after(async () => {
+    server.kill(); // It waits for its clients.
+    await exited;
+    rmSync(cwd, { recursive: true });
+  });
+  await new Promise((resolve, reject) => {
+    createInterface(server.stderr).on('line', (line) => /ready to accept/.test(line) && resolve());
+    void exited.then(() => reject(new Error('PostgreSQL has not started')));
+  });
+  return `postgres://shop@/postgres?host=${cwd}`;
+}
+
+test('only the jobs of committed transactions arrive', { timeout: 120_000 }, async (t) => {
+  const url = await startPostgres(t);
+  const chronos = await startServer({ binary });
+  t.after(chronos.close);
+  const reminders = chronos.client.queue('reminders');
+  await reminders.declare({ partitions: 1 });
+  const pool = new postgres.Pool({ connectionString: url });
+  const tx = await pool.connect();
+  const hostile = `'); DROP TABLE x; --{"\\",\0€`;
+  try {
+    await assert.rejects(reminders.add(0, { tx }), /ConfigError: .*chronos outbox --schema/);
+    await assert.rejects(reminders.add(0, { tx: pool }), /InvalidError: .*a pool would/);
+    await tx.query(execFileSync(binary, ['outbox', '--schema'], { encoding: 'utf8' }));
+    await tx.query('BEGIN');
+    await reminders.add('rolled back', { tx });
+    await tx.query('ROLLBACK');
+    await tx.query('BEGIN');
+    await reminders.add('paid', { id: 'invoice-7', delay: '14d', tx });
+    await reminders.addMany([{ data: 1 }, { data: hostile }, { data: 3, delay: '14d' }], { tx });
+    await tx.query('CREATE TABLE invoices AS SELECT 7 AS id, false AS paid');
+    await tx.query('COMMIT');
+    await markPaid(tx, reminders);
+  } finally {
+    tx.release();
+    await pool.end();
+  }
+  execFileSync(binary, ['outbox', '--once', '--bootstrap', chronos.bootstrap, url]);
+  await chronos.advance('14d');
+  const data = [];
+  await reminders.drain((job) => data.push(job.data));
+  assert.deepEqual(data, [1, hostile, 3]);
+});
