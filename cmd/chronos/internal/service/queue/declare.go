@@ -85,6 +85,30 @@ func declare(all []setting, configs map[string]string) []setting {
 	return all
 }
 
+// SharedSettingsAdvice explains a conflict of a plan that follows another queue.
+const SharedSettingsAdvice = "the queues of a group share their settings, so leave this one out, " +
+	"use another group, or change it for all with chronos queue config"
+
+// isInFile reports whether a topic is the declared queue or one of its siblings.
+func (o *options) isInFile(topic string) bool {
+	return topic == o.name ||
+		slices.ContainsFunc(o.declared.siblings, func(other *options) bool { return other.name == topic })
+}
+
+// sharesGroup reports whether a declared queue's group has a queue that the file lacks.
+func (o *options) sharesGroup(s *state) bool {
+	return o.declared.isGiven &&
+		slices.ContainsFunc(s.groupTopics, func(topic string) bool { return !o.isInFile(topic) })
+}
+
+// yield makes existing values conflict with the settings, instead of giving way to them. The
+// priorities name all queues, so each of those may declare them.
+func yield(all []setting) {
+	for i := range all {
+		all[i].replaces = all[i].replaces && all[i].name == metadata.ConfigSharePriority
+	}
+}
+
 // takesPlaceIn reports whether the setting replaces a value of an existing topic or group.
 func (s setting) takesPlaceIn(c current) bool {
 	value, isKnown := c.values[s.name]
@@ -210,13 +234,13 @@ func GuardsRecords(name string) bool {
 
 // findKept names or resets the configs that are in force, but not in the file.
 func (o *options) findKept(p *Plan, s *state) {
-	inFile, ofSiblings := []string{o.name}, map[*Part][]setting{}
+	ofSiblings := map[*Part][]setting{}
 	for _, other := range o.declared.siblings {
 		_, deadLetters, group := other.wanted(s.deadLetterTopic)
 		ofSiblings[&p.DeadLetters] = append(ofSiblings[&p.DeadLetters], deadLetters...)
-		ofSiblings[&p.Group], inFile = append(ofSiblings[&p.Group], group...), append(inFile, other.name)
+		ofSiblings[&p.Group] = append(ofSiblings[&p.Group], group...)
 	}
-	isOutside := func(topic string) bool { return !slices.Contains(inFile, topic) }
+	isOutside := func(topic string) bool { return !o.isInFile(topic) }
 	for _, one := range p.Parts() {
 		one.IsShared = one != &p.Topic && slices.ContainsFunc(s.groupTopics, isOutside)
 		if o.declared.isTopicOnly { // It may be a part of another file's queue.
