@@ -261,7 +261,7 @@ func (p *historyPage) queue(q *httpapi.QueueHistory) {
 			}
 			add(f.AtMs, "failed", f.Attempt, details)
 		}
-		add(j.AtMs, j.State, j.Attempts, outcomeOf(j))
+		add(j.AtMs, j.Fate, j.Attempts, outcomeOf(j))
 	}
 	p.table(rows)
 }

@@ -176,7 +176,7 @@ func (c *call) topicHistoryOf(found *pending.History, shares *jobs.QueueHistorie
 				if k == len(q.Jobs)-1 {
 					j.Cancelled, j.Unlisted = j.Cancelled || q.IsVoid, q.IsUnlisted
 				}
-				j.Summary = "The job " + j.predicate(q.IsPaused) + "."
+				j.Fate, j.Summary = j.fate(), "The job "+j.predicate(q.IsPaused)+"."
 				t.Queues[i].Jobs = append(t.Queues[i].Jobs, j)
 			}
 		}
@@ -197,7 +197,7 @@ func (c *call) topicHistoryOf(found *pending.History, shares *jobs.QueueHistorie
 	t.explainExpiries()
 	t.explainCancellations()
 	t.countSkippedRuns(found.Pending)
-	t.Fate, t.Summary = t.summarize()
+	t.stateStatus()
 	return t
 }
 

@@ -40,6 +40,11 @@ type TopicHistory struct {
 	Topic   string `json:"topic"`
 	Fate    string `json:"fate"`
 	Summary string `json:"summary"`
+	// Known is false if the topic only has cancellations that found nothing.
+	Known     bool         `json:"known"`
+	NextDueMs clock.UnixMs `json:"next_due_ms,omitempty"`
+	// LastFailure says why the latest failed attempt of the job that Fate describes has failed.
+	LastFailure string `json:"last_failure,omitempty"`
 
 	Off        bool         `json:"history_off,omitempty"`
 	SinceMs    clock.UnixMs `json:"since_ms,omitempty"`
@@ -106,6 +111,7 @@ type JobHistory struct {
 	ListedOnly bool `json:"listed_only,omitempty"`
 
 	State   string       `json:"state"`
+	Fate    string       `json:"fate"`          // the state in the terms of TopicHistory.Fate
 	Why     string       `json:"why,omitempty"` // of a dead or dropped job
 	Summary string       `json:"summary"`
 	AtMs    clock.UnixMs `json:"at_ms,omitempty"` // of the outcome
