@@ -22,7 +22,7 @@ const maxIDBytes = 255
 //   - Every and Cron exclude each other.
 //   - Tz requires Cron, or an Every of whole days, which then are calendar days, or a local time.
 //   - Count, Until, Overlap and MaxLateness require Cron or Every. Expire excludes both.
-//   - Start requires Cron.
+//   - Start requires Cron, and Parent requires ID.
 //   - Cancel excludes everything but MessageID.
 type Control struct {
 	// These flags report whether Due, Delay, Expire, Count, Until and Jitter are set. Due comes from
@@ -64,6 +64,8 @@ type Control struct {
 	// ID is the record's schedule ID, and Cancel is the schedule ID of the pending record to cancel.
 	// Each is nil or 1 to 255 bytes, without JSON quotes.
 	ID, Cancel []byte
+	// Parent is the unparsed value of chronos-schedule-parent, or nil.
+	Parent []byte
 	// MessageID is the deduplication ID, in the same format. It is nil if the ID was copied from an
 	// accepted record; see HeaderMessageAccepted.
 	MessageID []byte
@@ -267,6 +269,9 @@ func (c *Control) set(kind controlKind, v []byte) (reason string) {
 		c.Cron, reason = parseText(v, "a cron like 30 9 * * MON-FRI")
 	case kindTz:
 		c.Tz, reason = parseText(v, "an IANA zone like Europe/Berlin")
+	case kindParent:
+		c.lenient |= kindParent
+		c.Parent, reason = parseText(v, "a job's partition and position, like 2:3.1042.0")
 	case kindID:
 		c.ID, reason = parseID(v)
 	case kindCancel:

@@ -22,6 +22,7 @@ var validValues = map[string]string{
 	HeaderScheduleCount: "3", HeaderScheduleUntil: "1767225600001", HeaderMessageID: "m-1",
 	HeaderScheduleOverlap: "Skip", HeaderScheduleJitter: "30s", HeaderScheduleStart: aTime,
 	HeaderScheduleMaxLateness: "5m",
+	HeaderScheduleParent:      "2:3.1042.0",
 }
 
 func validHeaders(names ...string) (hs []Header) {
@@ -212,7 +213,8 @@ func checkHeadersRejected(t *testing.T, names ControlNames, hs []Header, header,
 // independent statement of the rules.
 func TestControlCombinations(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	for set := range controlKind(1) << len(controlHeaders) {
+	for n := range 1 << len(controlHeaders) {
+		set := controlKind(n)
 		var names []string
 		for i, name := range controlHeaders {
 			if set>>i&1 != 0 {
@@ -227,7 +229,7 @@ func TestControlCombinations(t *testing.T) {
 			(has(HeaderScheduleCron) || !has(HeaderScheduleTz)) && // every is a minute here
 			(recurs || !has(HeaderScheduleCount) && !has(HeaderScheduleUntil) && !has(HeaderScheduleOverlap)) &&
 			(recurs || !has(HeaderScheduleMaxLateness)) && (has(HeaderScheduleCron) || !has(HeaderScheduleStart)) &&
-			!(recurs && has(HeaderScheduleExpireTs)) &&
+			!(recurs && has(HeaderScheduleExpireTs)) && (has(HeaderScheduleID) || !has(HeaderScheduleParent)) &&
 			(!has(HeaderScheduleCancel) || set&^(kindCancel|kindMessageID) == 0)
 		c, present, err := controlOf(t, ControlNames{}, validHeaders(names...)...)
 		if (err == nil) != isValid || present != (set != 0) {

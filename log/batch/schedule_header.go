@@ -21,6 +21,7 @@ const (
 
 	HeaderScheduleStart       = "chronos-schedule-start"
 	HeaderScheduleMaxLateness = "chronos-schedule-max-lateness"
+	HeaderScheduleParent      = "chronos-schedule-parent"
 )
 
 // The headers that the server adds at delivery. From a client they are plain headers.

@@ -25,6 +25,7 @@ const (
 	kindMessageID
 	kindStart
 	kindLateness
+	kindParent
 
 	// kindTime is the set of headers that determine the first due time. A record may have only one.
 	kindTime = kindTs | kindDelay | kindCron
@@ -37,7 +38,7 @@ var controlHeaders = [...]string{
 	HeaderScheduleTs, HeaderScheduleDelay, HeaderScheduleID, HeaderScheduleCancel,
 	HeaderScheduleExpireTs, HeaderScheduleCron, HeaderScheduleEvery, HeaderScheduleTz,
 	HeaderScheduleCount, HeaderScheduleUntil, HeaderScheduleOverlap, HeaderScheduleJitter,
-	HeaderMessageID, HeaderScheduleStart, HeaderScheduleMaxLateness,
+	HeaderMessageID, HeaderScheduleStart, HeaderScheduleMaxLateness, HeaderScheduleParent,
 }
 
 // header returns the name of the first kind of a set.
@@ -152,6 +153,7 @@ var dependencies = [...]struct {
 		kindLateness, kindRecurring, "comes without a recurrence whose runs it could skip; write " +
 			HeaderScheduleExpireTs + " for a single record",
 	},
+	{kindParent, kindID, "comes without " + HeaderScheduleID + "; write the ID of that job"},
 	{kindCount, kindRecurring, "comes without" + wantRecurring},
 	{kindUntil, kindRecurring, "comes without" + wantRecurring},
 	{

@@ -46,9 +46,9 @@ func (k controlKind) isAbsentIfNull() bool { return k != 0 && k != kindCancel }
 const nullCancelReason = "is null; write the schedule ID to cancel, or leave the header out"
 
 // Normalize returns the headers h, from which c was parsed with names, in the form that every
-// version reads as c. It removes null control headers and a zone that only local times needed, and
-// writes times and delays that only this version accepts as decimal milliseconds. It returns h
-// itself if there is nothing to change.
+// version reads as c. It removes null control headers, the parent and a zone that only local times
+// needed, and writes times and delays that only this version accepts as decimal milliseconds. It
+// returns h itself if there is nothing to change.
 func (c *Control) Normalize(h RawHeaders, names ControlNames) RawHeaders {
 	if c.lenient|c.nulls == 0 {
 		return h
@@ -57,7 +57,7 @@ func (c *Control) Normalize(h RawHeaders, names ControlNames) RawHeaders {
 	_ = h.Each(func(name, value []byte) bool { // ParseControl has checked the framing.
 		if names.Match(name) {
 			kind := names.kindOf(name)
-			if value == nil || kind&c.lenient == kindTz {
+			if value == nil || kind&c.lenient&(kindTz|kindParent) != 0 {
 				return true
 			}
 			if kind&c.lenient != 0 {

@@ -126,6 +126,8 @@ func tailKind(tail []byte) controlKind {
 		return kindStart
 	case "max-lateness":
 		return kindLateness
+	case "parent":
+		return kindParent
 	default:
 		return 0
 	}

@@ -25,6 +25,8 @@ type ControlSummary struct {
 	Schedules, MessageIDs int
 	// ScheduleIDs and Cancels count the chronos-schedule-id and chronos-schedule-cancel headers.
 	ScheduleIDs, Cancels int
+	// Parents counts the chronos-schedule-parent headers.
+	Parents int
 	// Recurring counts the headers that make a record recur.
 	Recurring int
 	// Misspelled is the first plain header that resembles a control header, if any. The producer may
@@ -276,6 +278,8 @@ func (w *walker) header(name, value []byte, isNull bool, index int, found *found
 		w.scheduleIDs.add(value, index, w.sum.Records)
 	case kindCancel:
 		w.sum.Cancels++
+	case kindParent:
+		w.sum.Parents++
 	case kindCron, kindEvery:
 		w.sum.Recurring++
 	default:

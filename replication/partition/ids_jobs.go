@@ -202,6 +202,7 @@ func withJobCheck(s *timer.Schedule, try func(*jobCheck) error) error {
 // fenceLocked announces a batch that this partition has accepted, and that ends at an offset.
 func (p *Partition) fenceLocked(end batch.Offset, info *staging.Info) {
 	p.overtakeLocked(info.IDHashes)
+	p.outdateParentsLocked(info.IDHashes)
 	p.fenceScheduleLocked(end, info)
 }
 

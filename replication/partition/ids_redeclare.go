@@ -199,39 +199,48 @@ func (p *Partition) broadcastDeclared(
 }
 
 // respondToDeclared handles q for the partitions of one Raft group. The fields of q select one of
-// three requests:
+// four requests:
 //   - With IDs only, it is a barrier that waits until earlier operations on the IDs are propagated.
 //   - With Declarations, it also returns the continued records, and holds those that change.
+//   - With Parents, it also says which of those jobs were cancelled.
 //   - With EndHolds, it only has the holds checked.
 func respondToDeclared(
 	ctx context.Context, parts []*Partition, q *recordid.Declared,
 ) (*recordid.Continued, error) {
-	if len(q.Declarations) > 0 && len(q.Declarations) != len(q.IDs) {
-		return nil, fmt.Errorf("%w: %d declarations for %d ids", batch.ErrInvalid, len(q.Declarations),
-			len(q.IDs))
+	for _, n := range []int{len(q.Declarations), len(q.Parents)} {
+		if n > 0 && n != len(q.IDs) {
+			return nil, fmt.Errorf("%w: %d declarations or parents for %d ids", batch.ErrInvalid, n,
+				len(q.IDs))
+		}
 	}
 	response := &recordid.Continued{Jobs: map[int][]staging.Running{}}
 	for _, p := range parts {
-		if p == nil || p.staging.Load() == nil {
+		if p == nil {
 			continue
 		}
-		if q.EndHolds {
-			if err := p.Schedule().CheckHoldsSoon(ctx, q.IDs); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		if err := p.awaitIDsPropagated(ctx, q.IDs); err != nil {
-			return nil, err
-		}
-		if len(q.Declarations) == 0 {
-			continue
-		}
-		if err := p.addContinued(ctx, q, response); err != nil {
+		if err := p.addToResponse(ctx, q, response); err != nil {
 			return nil, err
 		}
 	}
 	return response, nil
+}
+
+func (p *Partition) addToResponse(
+	ctx context.Context, q *recordid.Declared, response *recordid.Continued,
+) error {
+	switch {
+	case p.staging.Load() == nil:
+		return p.addParents(q, response)
+	case q.EndHolds:
+		return p.Schedule().CheckHoldsSoon(ctx, q.IDs)
+	}
+	if err := p.awaitIDsPropagated(ctx, q.IDs); err != nil {
+		return err
+	}
+	if len(q.Declarations) == 0 {
+		return p.addParents(q, response)
+	}
+	return p.addContinued(ctx, q, response)
 }
 
 // addContinued adds this partition's records to a response. It returns once neither a crash nor

@@ -30,6 +30,8 @@ type Batch struct {
 	// the declarations continue.
 	Declarations staging.Declarations
 	Running      map[string]staging.Running
+	// Successors has the records that name a parent.
+	Successors []staging.Successor
 	// Recurring maps a scheduled ID to the partition in which a recurring record is pending with it.
 	Recurring map[string]int32
 }
@@ -57,7 +59,7 @@ func OfRecords(
 ) (n Batch, err error) {
 	recurs := sum.Recurring > 0
 	listed, _ := r.ListedIDs()
-	if listed != nil && !recurs && sum.Cancels == 0 {
+	if listed != nil && !recurs && sum.Cancels+sum.Parents == 0 {
 		return Batch{Scheduled: listed}, nil
 	}
 	n.Scheduled = listed
@@ -75,6 +77,9 @@ func OfRecords(
 			rec.Headers = control.Normalize(rec.Headers, names) // It is compared with a staged record.
 			err = n.Declarations.Add(rec, &control, cfg.ScheduleHeaderTs)
 		}
+		if err == nil {
+			err = n.addSuccessor(&control)
+		}
 		if err != nil {
 			return n, &batch.RecordError{Index: r.Index(), Err: err}
 		}
@@ -85,6 +90,15 @@ func OfRecords(
 			n.Cancelled = append(n.Cancelled, string(control.Cancel))
 		}
 	}
+}
+
+func (n *Batch) addSuccessor(c *batch.Control) error {
+	if c.Parent == nil {
+		return nil
+	}
+	s, err := staging.SuccessorOf(c)
+	n.Successors = append(n.Successors, s)
+	return err
 }
 
 // OfStaged is like OfRecords, for a batch of the staging log.

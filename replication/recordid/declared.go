@@ -20,11 +20,26 @@ type Declared struct {
 	EndHolds bool `json:"end_holds,omitempty"`
 	// From is the partition of the batch. Only a request with Declarations needs it.
 	From *int32 `json:"from,omitempty"`
+	// Parents, with one for each ID, asks whether those jobs were cancelled. The request then has no
+	// Declarations. Version 0.6.0 leaves them out of its response.
+	Parents []staging.Parent `json:"parents,omitempty"`
 }
 
 // Continued is the response to Declared.
 type Continued struct {
 	Jobs map[int][]staging.Running `json:"jobs,omitempty"` // by the index in IDs
+	// Parents says, by the same index, whether each parent in the Raft group was cancelled.
+	Parents map[int]bool `json:"parents,omitempty"`
+}
+
+// IsParentCancelled returns what the responses say about the parent with an index.
+func IsParentCancelled(responses []*Continued, i int) (isCancelled, isKnown bool) {
+	for _, r := range responses {
+		if isCancelled, isKnown = r.Parents[i]; isKnown {
+			break
+		}
+	}
+	return isCancelled, isKnown
 }
 
 // DeclaredIDs returns the IDs for which the batch may continue a running job.

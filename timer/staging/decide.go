@@ -1,6 +1,7 @@
 package staging
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -62,6 +63,11 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 		}
 		return d, nil
 	}
+	d.isOrphan, err = p.isOrphan(&control)
+	if err != nil || d.isOrphan {
+		d.Action, err = ActionDrop, cmp.Or(err, d.setOptions(onlyMessageID(control.MessageID)))
+		return d, err
+	}
 	if marksQuotedIDs(&control, p) {
 		d.Flags |= FlagQuotedIDs
 	}
@@ -69,6 +75,7 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 	if control.Cancel != nil {
 		d.Action = ActionCancel
 		options.findVoids(p.FindVoids)
+		p.noteCancellation(control.Cancel)
 		p.series.note(control.Cancel, &d, &options, &Running{}, false)
 		return d, d.setOptions(options)
 	}

@@ -70,6 +70,7 @@ type Decision struct {
 	Timestamp UnixMs // the producer's timestamp, or Appended for LogAppendTime
 	options   []byte // encoded ScheduleOptions, if any
 	id        []byte // schedule ID used or cancelled; not set by decoding
+	isOrphan  bool   // its parent was cancelled; not set by decoding
 	unchanged bool   // a declaration without an effect; not set by decoding
 	version   byte   // determines the fields that end the options; not set without options
 	owner     Owner  // stored by setOptions if the record recurs; not set by decoding

@@ -341,6 +341,13 @@ func (r Running) Check() error {
 	return err
 }
 
+// onlyMessageID returns the options of a record that has no effect, but uses up its message ID.
+func onlyMessageID(id []byte) ScheduleOptions {
+	options := noOptions
+	options.MessageID = id
+	return options
+}
+
 // continueJob adjusts a declaration's decision and options to continue a running job. An unchanged
 // declaration is dropped. A changed one inherits the next due time and the remaining count. If its
 // jitter window has changed, its own offset replaces the job's.
@@ -355,9 +362,7 @@ func (d *Decision) continueJob(job Running, options *ScheduleOptions) error {
 		return d.end(&job, options)
 	}
 	if job.IsSame {
-		messageID := options.MessageID
-		*options = noOptions
-		options.MessageID = messageID
+		*options = onlyMessageID(options.MessageID)
 		d.Action, d.Due, d.options, d.unchanged = ActionDrop, d.Appended, nil, true
 		d.id = nil
 		return d.setOptions(*options)

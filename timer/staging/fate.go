@@ -16,6 +16,7 @@ const (
 	FateCancellation                 // the record cancels a pending record, if there is one
 	FateDuplicate                    // the topic already has the record's message ID
 	FateUnchanged                    // the record is a declaration that has no effect
+	FateOrphan                       // the record is dropped, because its parent was cancelled
 )
 
 // fate does not apply to the records of a transaction.
@@ -23,6 +24,8 @@ func (d *Decision) fate(p *Plan) Fate {
 	switch {
 	case d.unchanged:
 		return Fate{Kind: FateUnchanged}
+	case d.isOrphan:
+		return Fate{Kind: FateOrphan}
 	case d.Action == ActionDrop:
 		return Fate{Kind: FateDuplicate}
 	case d.Action == ActionCancel:

@@ -40,6 +40,9 @@ type Plan struct {
 	Running map[string]Running
 	// Declarations has the declarations with which those were looked up.
 	Declarations Declarations
+	// Orphans says for each record with a parent whether a cancellation has reached that job. It is
+	// nil if no record has one.
+	Orphans map[Successor]bool
 	// MayContinue is for a prediction without Running. The cron of a declaration may then be that of
 	// a pending job, and need not pass recur.CheckNew.
 	MayContinue bool
@@ -69,8 +72,9 @@ type Plan struct {
 	// Fates, unless it is nil, has an element for each record. Stage fills them in.
 	Fates []Fate
 
-	scratch []byte // holds the options of the current decision
-	series  series
+	scratch   []byte // holds the options of the current decision
+	series    series
+	cancelled map[string]bool // the IDs that earlier records of the batch cancel; see isOrphan
 }
 
 // Info summarizes the decisions for a batch.
@@ -81,7 +85,7 @@ type Info struct {
 	// Neither kind is delivered.
 	Cancels, Duplicates int
 	Endings             int    // declarations that leave no run
-	Unchanged           int    // declarations that leave a pending job as it is
+	Unchanged           int    // declarations that leave a pending job as it is, and orphans
 	Recurs              bool   // a record recurs; only Release sets it
 	HasDue              bool   // a staged or txn-staged record was due when it was accepted
 	Untrusted           int    // records staged under an untrusted clock
@@ -240,7 +244,7 @@ func (i *Info) countDecision(d *Decision, p *Plan) {
 		i.Endings++
 	case d.Action == ActionCancel:
 		i.Cancels++
-	case d.unchanged:
+	case d.unchanged, d.isOrphan:
 		i.Unchanged++
 	case d.Action == ActionDrop:
 		i.Duplicates++

@@ -70,10 +70,10 @@ func TestStageKeepsWhatTheProducerSentInEveryCodec(t *testing.T) {
 			checkStagedHeader(t, b, src)
 			_, got := staged(t, b)
 			decisions := []Decision{
-				{0, FlagDueNow, c, testNow, testNow, testNow - 5, nil, nil, false, 0, Owner{}},
-				{0, FlagControl, c, testNow, testNow + 60_000, testNow - 5, nil, nil, false, 0, Owner{}},
-				{0, FlagControl, c, testNow, testNow + 90_000, testNow - 1000, nil, nil, false, 0, Owner{}},
-				{0, FlagControl | FlagDueNow, c, testNow, testNow - 1, testNow - 5, nil, nil, false, 0, Owner{}},
+				{0, FlagDueNow, c, testNow, testNow, testNow - 5, nil, nil, false, false, 0, Owner{}},
+				{0, FlagControl, c, testNow, testNow + 60_000, testNow - 5, nil, nil, false, false, 0, Owner{}},
+				{0, FlagControl, c, testNow, testNow + 90_000, testNow - 1000, nil, nil, false, false, 0, Owner{}},
+				{0, FlagControl | FlagDueNow, c, testNow, testNow - 1, testNow - 5, nil, nil, false, false, 0, Owner{}},
 			}
 			for i := range decisions {
 				if !reflect.DeepEqual(got[i], decisions[i]) {

@@ -3033,6 +3033,7 @@ components:
         jitter: { type: string, description: "A duration, over which the due time is spread at random" }
         expire: { $ref: "#/components/schemas/Moment" }
         id: { type: string, description: The record replaces the pending record with this schedule ID }
+        parent: { type: string, description: "The parent field of the received job that adds this successor under its own ID. If that job was cancelled, the record is dropped" }
         cancel: { type: string, description: Cancels the pending record with this schedule ID }
         cron: { type: string }
         every: { type: string, description: A duration of 100ms or more }
@@ -3069,6 +3070,7 @@ components:
           due: { type: string, description: "RFC 3339 in UTC; absent beyond the year 9999" }
           due_ms: { type: integer, format: int64, description: The first due time of a scheduled record }
           duplicate: { type: boolean, description: "The topic already has the idempotency key, and has dropped this record" }
+          cancelled: { type: boolean, description: "The record is dropped, because its parent was cancelled" }
           unchanged: { type: boolean, description: "The record is a declaration without an effect: the same recurring record is pending, or it has ended" }
           error: { type: string, description: "Only in a problem: why the record has failed" }
     Counts:
@@ -4006,6 +4008,7 @@ components:
               deadline_ms: { type: integer, format: int64 }
               id: { type: string, description: The schedule ID }
               id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
+              parent: { type: string, description: "Names this job in the schedule of a successor with its ID" }
               key: { type: string }
               key_base64: { type: string, description: Replaces key if it is not valid UTF-8 }
               value: { type: string }
@@ -4494,7 +4497,7 @@ components:
         omitted_gaps: { type: integer, format: int64, description: The number of gaps beyond the first 20 }
     TopicHistory:
       type: object
-      required: [topic, fate, summary, pending, events, queues]
+      required: [topic, fate, summary, known, pending, events, queues]
       properties:
         topic: { type: string }
         fate:
@@ -4507,6 +4510,9 @@ components:
             [scheduled, recurring, paused, cancelled, expired, ended, delivered, ready, running, retrying, blocked, dead,
              completed, dropped, unknown]
         summary: { type: string, description: The fate as a sentence }
+        known: { type: boolean, description: False if the topic only has cancellations that found nothing }
+        next_due_ms: { type: integer, format: int64, description: "The next due time; absent if nothing is pending, or the series is paused" }
+        last_failure: { type: string, description: "Why the latest failed attempt of the job that fate describes, or of the latest run, has failed" }
         history_off: { type: boolean, description: The topic keeps no history }
         since_ms: { type: integer, format: int64, description: The start of the period that the history covers }
         truncated: { type: boolean, description: "The ID has too many events, so the oldest are left out" }
@@ -4563,12 +4569,16 @@ components:
           items: { $ref: "#/components/schemas/JobHistory" }
     JobHistory:
       type: object
-      required: [partition, offset, delivery_offset, state, summary, attempts, failures]
+      required: [partition, offset, delivery_offset, state, fate, summary, attempts, failures]
       properties:
         partition: { type: integer, format: int64 }
         offset: { type: integer, format: int64 }
         delivery_offset: { type: integer, format: int64, description: The offset of the delivery; a redriven copy has a later offset }
         run: { type: integer, format: int64, description: As in the delivery's event }
+        fate:
+          type: string
+          description: The state in the terms of the topic's fate
+          x-extensible-enum: [ready, running, retrying, blocked, dead, completed, dropped, cancelled, expired, delivered]
         listed_only:
           type: boolean
           description: The queue lists the job, but the page lacks its delivery. delivery_offset then equals offset

@@ -50,12 +50,13 @@ type Receipt struct {
 	DueMs     *timer.UnixMs `json:"due_ms,omitempty"`
 	Duplicate bool          `json:"duplicate"`
 	Unchanged bool          `json:"unchanged,omitempty"` // the declaration has no effect
+	Cancelled bool          `json:"cancelled,omitempty"` // its parent was, so it is dropped
 	Error     string        `json:"error,omitempty"`     // only in a Problem
 }
 
 func receiptOf(r ingest.Receipt) Receipt {
 	out := Receipt{
-		Partition: r.Partition,
+		Partition: r.Partition, Cancelled: r.Kind == staging.FateOrphan,
 		Duplicate: r.Kind == staging.FateDuplicate, Unchanged: r.Kind == staging.FateUnchanged,
 	}
 	switch {

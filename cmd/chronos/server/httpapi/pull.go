@@ -7,6 +7,8 @@ import (
 	"hash/crc32"
 	"io"
 	"net/http"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
@@ -49,6 +51,7 @@ type ReceivedJob struct {
 	DeadlineMs  clock.UnixMs `json:"deadline_ms,omitempty"`
 	ID          *string      `json:"id,omitempty"` // the schedule ID
 	IDBase64    *string      `json:"id_base64,omitempty"`
+	Parent      string       `json:"parent,omitempty"` // names this job in its successor
 	Key         *string      `json:"key,omitempty"`
 	KeyBase64   *string      `json:"key_base64,omitempty"`
 	Value       *string      `json:"value,omitempty"`
@@ -63,7 +66,18 @@ func receivedJobOf(j *pull.Job, receipts pull.Receipts) ReceivedJob {
 		Offset: j.Receipt.Offset, Attempt: j.Attempt, TimestampMs: j.Timestamp, DeadlineMs: j.Deadline,
 		ID: id.Text, IDBase64: id.Base64, Key: key.Text, KeyBase64: key.Base64,
 		Value: value.Text, ValueBase64: value.Base64, Headers: headersOf(j.Headers),
+		Parent: parentOf(j),
 	}
+}
+
+// parentOf returns the value of chronos-schedule-parent that names a job, or "" if it has no ID.
+func parentOf(j *pull.Job) string {
+	for _, h := range slices.Backward(j.Headers) {
+		if len(j.ScheduleID) > 0 && h.Key == batch.HeaderPosition {
+			return strconv.Itoa(int(j.Receipt.Partition.Index)) + ":" + string(h.Value)
+		}
+	}
+	return ""
 }
 
 type receiveBody struct {

@@ -96,6 +96,7 @@ var Options = []Option{
 		Flag: "message-id", Header: batch.HeaderMessageID, IsOneOff: true,
 		Help: "message ID, used to deduplicate retries of this command",
 	},
+	{Field: "parent", Header: batch.HeaderScheduleParent, IsOneOff: true},
 	{Field: "cancel", Header: batch.HeaderScheduleCancel, IsOneOff: true},
 }
 
