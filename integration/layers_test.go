@@ -82,7 +82,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
 	"cmd/chronos/internal/service/record",
-	"log/batch/timetext", "timer/jobfloor", "replication/input",
+	"log/batch/timetext", "log/batch/offsetset", "timer/jobfloor", "replication/input",
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/offsetset"
 )
 
 // This file tracks which dead letters a group has finished with. A step of a redrive claims its
@@ -78,12 +79,12 @@ type Change struct {
 
 // Apply returns the progress after a change. It does not modify p.
 func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
-	for _, s := range c.Drop.spans {
-		if p.Done.Missing(s.first, s.end) < int64(s.end-s.first) {
+	for first, end := range c.Drop.Ranges() {
+		if p.Done.Missing(first, end) < int64(end-first) {
 			return p, ErrDone
 		}
 		if slices.ContainsFunc(p.Claims, func(other Claim) bool {
-			return other.isLive(now) && other.Offsets.Missing(s.first, s.end) < int64(s.end-s.first)
+			return other.isLive(now) && other.Offsets.Missing(first, end) < int64(end-first)
 		}) {
 			return p, ErrClaimed
 		}
@@ -93,7 +94,7 @@ func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
 		next.Claims = append(next.Claims, *c.Claim)
 	}
 	next.Claims = slices.DeleteFunc(next.Claims, func(old Claim) bool {
-		return old.ID == c.Release || next.Done.covers(old.Offsets) ||
+		return old.ID == c.Release || next.Done.Covers(old.Offsets) ||
 			!old.isLive(now) && !old.IsSelective
 	})
 	// A change that ends a claim only moves its offsets to Done, so it always fits.
@@ -114,9 +115,9 @@ func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
 
 // Below returns the progress in a partition that has lost its dead letters from end on.
 func (p Progress) Below(end batch.Offset) Progress {
-	kept := Progress{Done: p.Done.below(end)}
+	kept := Progress{Done: p.Done.Below(end)}
 	for _, c := range p.Claims {
-		c.Offsets = c.Offsets.below(end)
+		c.Offsets = c.Offsets.Below(end)
 		if !c.Offsets.IsEmpty() {
 			kept.Claims = append(kept.Claims, c)
 		}
@@ -151,11 +152,11 @@ func (p Progress) IsClaimed(offset batch.Offset) bool {
 // the offset says everything.
 func (p Progress) Stored() (position batch.Offset, metadata string) {
 	position = p.Done.Skip(0)
-	above := Offsets{p.Done.from(position)}
+	above := p.Done.Rest(position)
 	if above.IsEmpty() && len(p.Claims) == 0 {
 		return position, ""
 	}
-	b := above.appendTo([]byte{progressVersion})
+	b := above.AppendTo([]byte{progressVersion})
 	for _, c := range p.Claims {
 		flags := int64(0)
 		if c.IsSelective {
@@ -164,7 +165,7 @@ func (p Progress) Stored() (position batch.Offset, metadata string) {
 		for _, n := range [...]int64{c.ID, int64(c.At), c.DedupMs, flags} {
 			b = binary.AppendUvarint(b, uint64(max(n, 0)))
 		}
-		b = c.Offsets.appendTo(b)
+		b = c.Offsets.AppendTo(b)
 	}
 	return position, encoding.EncodeToString(b)
 }
@@ -177,12 +178,12 @@ func ReadProgress(position batch.Offset, metadata string) (p Progress, err error
 	}
 	err = decode(metadata, func(d *varint.Reader) {
 		d.Unsigned(progressVersion)
-		p.Done = Union(p.Done, readOffsets(d))
+		p.Done = Union(p.Done, offsetset.Read(d))
 		for d.Len() > 0 && !d.Failed() {
 			p.Claims = append(p.Claims, Claim{
 				ID: int64(d.Unsigned(math.MaxInt64)), At: batch.UnixMs(d.Unsigned(math.MaxInt64)),
 				DedupMs: int64(d.Unsigned(math.MaxInt64)), IsSelective: d.Unsigned(1) == 1,
-				Offsets: readOffsets(d),
+				Offsets: offsetset.Read(d),
 			})
 		}
 	})

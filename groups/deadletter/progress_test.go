@@ -176,10 +176,11 @@ func TestRedriveHistories(t *testing.T) {
 }
 
 func TestALargeProgressHoldsEveryOtherOfTwoMillionDeadLetters(t *testing.T) {
-	var every Offsets
+	var each []Offsets
 	for at := batch.Offset(1); at < 2_000_000; at += 2 {
-		every.add(span{at, at + 1})
+		each = append(each, Range(at, at+1))
 	}
+	every := Union(each...)
 	if _, err := (Progress{}).Apply(&Change{Done: every}, 1); !errors.Is(err, ErrFragmented) {
 		t.Errorf("a small progress returns %v", err)
 	}
@@ -201,7 +202,7 @@ func TestFullProgressLeavesRoomForARedriveOfAll(t *testing.T) {
 		}
 		p, err = p.Apply(&Change{Done: offsetsOf(some...)}, 1)
 	}
-	if ranges := len(p.Done.spans); !errors.Is(err, ErrFragmented) || ranges < 5900 {
+	if ranges := p.Done.Len(); !errors.Is(err, ErrFragmented) || ranges < 5900 {
 		t.Fatalf("%v after %d ranges", err, ranges)
 	}
 	claim := Claim{ID: math.MaxInt64, Offsets: Range(0, end), At: 1 << 41, DedupMs: 1 << 40}
