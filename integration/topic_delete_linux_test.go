@@ -9,17 +9,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// typed returns a terminal at which a user has typed a text.
-func (x teams) typed(text string) *os.File {
+// terminal returns both ends of a new terminal.
+func (x teams) terminal() (keyboard, terminal *os.File) {
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	x.must(err)
 	x.must(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
 	number, err := unix.IoctlGetUint32(int(keyboard.Fd()), unix.TIOCGPTN)
 	x.must(err)
-	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	x.must(err)
 	x.Cleanup(func() { _, _ = terminal.Close(), keyboard.Close() })
-	_, err = keyboard.WriteString(text)
+	return keyboard, terminal
+}
+
+// typed returns a terminal at which a user has typed a text.
+func (x teams) typed(text string) *os.File {
+	keyboard, terminal := x.terminal()
+	_, err := keyboard.WriteString(text)
 	x.must(err)
 	return terminal
 }

@@ -84,13 +84,23 @@ func (p *Partition) PinJobs(ctx context.Context, ids []string) (next entry.Posit
 	return next, err
 }
 
-// CancelJobsByPrefix voids the delivered records whose schedule IDs have a prefix.
-func (p *Partition) CancelJobsByPrefix(ctx context.Context, prefix string) error {
+// CancelJobsByPrefix voids the delivered records whose schedule IDs have a prefix. Unless end is
+// nil, it spares the records from that position on.
+func (p *Partition) CancelJobsByPrefix(
+	ctx context.Context, prefix string, end *entry.Position,
+) error {
 	if p.scheduleWithQueues() == nil || len(prefix) > staging.CommandIDMax {
 		return nil
 	}
+	cutoff := p.nextPosition()
+	if end != nil && end.Compare(cutoff) < 0 { // A later one would void records that are yet to come.
+		cutoff = *end
+	}
+	if end != nil && cutoff.Offset == 0 {
+		return nil
+	}
 	_, err := p.Command(ctx, []staging.Command{{
-		Op: staging.OpCancelJobsByPrefix, ID: []byte(prefix), Key: entry.Key{Position: p.nextPosition()},
+		Op: staging.OpCancelJobsByPrefix, ID: []byte(prefix), Key: entry.Key{Position: cutoff},
 	}})
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // IDCancellation cancels a schedule ID in every state, including the jobs of share groups.
@@ -21,28 +22,38 @@ type IDCancellation struct {
 	IsPrefix bool `json:"IsPrefix"`
 	// IsPending means that the caller has found a pending record.
 	IsPending bool `json:"IsPending"`
+	// Reach, if set, keeps the cancellation of a prefix from the jobs that came after a preview.
+	Reach *Reach `json:"Reach,omitempty"`
 }
 
-var cancelIDOp = fanOut[IDCancellation, Result]{
-	"cancel ID", func(ctx context.Context, n *leaderView, c IDCancellation) (Result, error) {
-		r, parts := Result{Done: true}, slices.Collect(maps.Values(n.parts))
-		err := inParallel(len(parts), n.atOnce, func(i int) error {
-			switch p := parts[i]; {
-			case p.err != nil:
-				return p.err
-			case c.IsPrefix:
-				if err := p.CancelJobsByPrefix(ctx, string(c.ID)); err != nil {
-					return err
-				}
-				return p.ForgetEnded(ctx, string(c.ID))
-			default:
-				removed, err := p.CancelID(ctx, string(c.ID), c.IsLocal)
-				r.Done, n.isDone = removed > 0 || !c.IsPending, removed > 0
+var (
+	cancelIDOp = fanOut[IDCancellation, Result]{"cancel ID", cancelIDAsLeader}
+	// cancelCountedOp has a name that version 0.6.0 refuses, because it would ignore the Reach.
+	cancelCountedOp = fanOut[IDCancellation, Result]{"cancel counted IDs", cancelIDAsLeader}
+)
+
+func cancelIDAsLeader(ctx context.Context, n *leaderView, c IDCancellation) (Result, error) {
+	r, parts := Result{Done: true}, slices.Collect(maps.Values(n.parts))
+	err := inParallel(len(parts), n.atOnce, func(i int) error {
+		switch p := parts[i]; {
+		case p.err != nil:
+			return p.err
+		case c.IsPrefix:
+			var end *entry.Position
+			if c.Reach != nil {
+				end = new(c.Reach.Partitions[p.Index()].End)
+			}
+			if err := p.CancelJobsByPrefix(ctx, string(c.ID), end); err != nil {
 				return err
 			}
-		})
-		return r, err
-	},
+			return p.ForgetEnded(ctx, string(c.ID))
+		default:
+			removed, err := p.CancelID(ctx, string(c.ID), c.IsLocal)
+			r.Done, n.isDone = removed > 0 || !c.IsPending, removed > 0
+			return err
+		}
+	})
+	return r, err
 }
 
 // CancelID reports whether the cancellation has removed the pending record that the caller has
@@ -55,6 +66,10 @@ func (c *Operations) CancelID(ctx context.Context, o IDCancellation) (bool, erro
 	if o.IsPrefix && !o.IsLocal {
 		s.Partition = -1
 	}
-	results, _, err := cancelIDOp.gather(ctx, c, s, o)
+	op := cancelIDOp
+	if o.Reach != nil {
+		op = cancelCountedOp
+	}
+	results, _, err := op.gather(ctx, c, s, o)
 	return err == nil && results[0].Done, err
 }

@@ -147,10 +147,8 @@ func (o Command) toStaging(
 			return c, false, nil // The record is already due.
 		}
 	case Move:
-		if maxDelay := part.MaxDelay(); o.Due.Sub(now) > maxDelay {
-			return c, false, fmt.Errorf("%w: %d is %d ms from now, %s of topic %s is %d", ErrInvalidDue,
-				o.Due, o.Due.Sub(now).Milliseconds(), metadata.ConfigScheduleMaxDelay, part.Topic(),
-				maxDelay.Milliseconds())
+		if err := checkDue(part, o.Due, now); err != nil {
+			return c, false, err
 		}
 		if c.Due == r.Due {
 			return c, false, nil
@@ -158,4 +156,14 @@ func (o Command) toStaging(
 	case PauseRecord, ResumeRecord: // setPaused builds these commands.
 	}
 	return c, true, nil
+}
+
+// checkDue refuses the target of a move if it is further ahead than the topic allows.
+func checkDue(part *partition.Partition, due, now timer.UnixMs) error {
+	if maxDelay := part.MaxDelay(); due.Sub(now) > maxDelay {
+		return fmt.Errorf("%w: %d is %d ms from now, %s of topic %s is %d", ErrInvalidDue, due,
+			due.Sub(now).Milliseconds(), metadata.ConfigScheduleMaxDelay, part.Topic(),
+			maxDelay.Milliseconds())
+	}
+	return nil
 }

@@ -14,7 +14,7 @@ type Count struct {
 	Topic     string `json:"Topic"`
 	Partition int32  `json:"Partition"`
 	Pending   int64  `json:"Pending"`
-	// NextDue ignores records that are being delivered. It is undefined if no record is pending.
+	// NextDue ignores records that are paused or being delivered. It is 0 if there is no other.
 	NextDue timer.UnixMs `json:"NextDue"`
 	Paused  bool         `json:"Paused"`
 	// IsLagging is Gaps.IsLagging for this partition.
@@ -92,7 +92,7 @@ func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error
 			Paused: part.Schedule().IsPaused(), IsLagging: lagging[part],
 		}
 		if one.Pending > 0 {
-			one.NextDue, _, err = part.Schedule().FirstDue()
+			one.NextDue, err = part.Schedule().FirstRun()
 			if err != nil {
 				return nil, part.ScheduleError(err)
 			}

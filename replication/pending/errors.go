@@ -12,6 +12,10 @@ var (
 	ErrBadFilter = errors.New("invalid filter of pending records")
 	// ErrInvalidDue means that a record cannot be moved to a time that far ahead.
 	ErrInvalidDue = errors.New("due time is out of the topic's range")
+	// ErrStale means that a preview no longer describes what a command would change.
+	ErrStale = errors.New("nothing was changed")
+	// ErrNoPreview means that a partition's leader cannot keep a command to its preview.
+	ErrNoPreview = errors.New("the change cannot be kept to a preview")
 	// ErrUnavailable means that a partition cannot serve the request at the moment. Its message
 	// contains no file paths, so clients may see it.
 	ErrUnavailable = errors.New("temporarily unavailable")

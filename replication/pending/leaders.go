@@ -42,6 +42,7 @@ var (
 		{Name: "not a cursor of this server", Err: ErrBadCursor},
 		{Name: "invalid filter of pending records", Err: ErrBadFilter},
 		{Name: "due time is out of the topic's range", Err: ErrInvalidDue},
+		{Name: "stale preview", Err: ErrStale},
 		{Name: "not served now", Err: ErrUnavailable},
 		{Name: "ask the leader again", Err: errRetry},
 		{Name: "a broker has failed", Err: errFault},

@@ -46,6 +46,9 @@ type Filter struct {
 	// Recurring selects only recurring records. ByDue sorts the records of all partitions by due time.
 	Recurring bool `json:"Recurring,omitempty"`
 	ByDue     bool `json:"ByDue,omitempty"`
+	// Reach keeps a list to the records that a preview has counted. It needs Topic, and excludes
+	// ByDue. A leader's response says that it has obeyed, because version 0.6.0 ignores the field.
+	Reach *Reach `json:"Reach,omitempty"`
 	// Allows is applied by Operations, and also to the cursors, which contain topic names.
 	Allows TopicFilter `json:"-"`
 }
@@ -85,6 +88,13 @@ func (l *lister) run(n Node) (next string, _ error) {
 	if err != nil {
 		return "", err
 	}
+	list := l.list
+	if f.Reach != nil {
+		list = l.listBound
+		if err := l.bindTopic(n); err != nil {
+			return "", err
+		}
+	}
 	if f.Recurring {
 		completeSummaries(l.ctx, schedulesOf(parts))
 	}
@@ -105,7 +115,7 @@ func (l *lister) run(n Node) (next string, _ error) {
 		if err := l.updateIndex(indexCtx, part); err != nil {
 			return "", err
 		}
-		full, err := l.list(part, begin)
+		full, err := list(part, begin)
 		if err != nil {
 			return "", err
 		}
@@ -137,7 +147,7 @@ func (f *Filter) check() (after cursor, err error) {
 
 // first returns the smallest index key and the smallest ID that can match the filter.
 func (f *Filter) first() (entry.Key, string) {
-	if f.DueFrom != 0 || f.DueTo != 0 {
+	if f.HasDueRange() {
 		return entry.FirstKeyAt(f.DueFrom), f.IDPrefix
 	}
 	return entry.FirstKeyAt(math.MinInt64), f.IDPrefix
@@ -172,6 +182,8 @@ type lister struct {
 	// counts replaces records if isCounting is set.
 	isCounting bool
 	counts     []partitionMatches
+
+	binding binding
 }
 
 // pageKeyBytesMax ends a page early: keys may be as large as records.
@@ -191,7 +203,7 @@ func (l *lister) list(part *partition.Partition, from cursor) (full bool, err er
 		return l.listByID(part, from)
 	case l.f.IDPrefix != "":
 		return l.listByPrefix(part, from)
-	case l.isCounting && l.matchesAll(part, from.key):
+	case l.isCounting && l.f.Reach == nil && l.matchesAll(part, from.key):
 		l.count(part, part.Schedule().Pending())
 		return false, nil
 	}
@@ -297,35 +309,35 @@ func (l *lister) add(part *partition.Partition, entries []entry.Entry) (seen int
 	if len(entries) == 0 {
 		return 0, nil
 	}
-	if l.isCounting && l.f.Key == nil {
+	if l.isCounting && l.f.Key == nil && l.f.Reach == nil {
 		l.count(part, int64(len(entries)))
 		return len(entries), l.ctx.Err()
 	}
-	delivering := part.Schedule().Delivering(entries)
+	var delivering []bool
+	if !l.isCounting {
+		delivering = part.Schedule().Delivering(entries)
+	}
 	for i, e := range entries {
 		if i > 0 && l.isFull() {
 			return i, nil
 		}
-		if err := l.ctx.Err(); err != nil {
-			return i, err
-		}
-		l.reads--
-		l.bytes -= int(e.Length)
-		r, staged, err := read(part, e)
-		if errors.Is(err, errNoLongerPending) {
+		if !l.isInReach(e) {
 			continue
 		}
-		if err != nil {
-			return i, err
-		}
-		if l.f.Key != nil && (staged.Record.Key == nil || !bytes.Equal(l.f.Key, r.Key)) {
-			continue
-		}
-		if !strings.HasPrefix(r.ID, l.f.IDPrefix) {
-			continue
+		var r Record
+		if l.needsRecord(e) {
+			var isMatch bool
+			if r, isMatch, err = l.readMatch(part, e); err != nil {
+				return i, err
+			} else if !isMatch {
+				continue
+			}
 		}
 		if l.isCounting {
 			l.count(part, 1)
+			if l.f.Reach != nil {
+				l.foresee(e, &r)
+			}
 			continue
 		}
 		if delivering[i] {
@@ -335,4 +347,28 @@ func (l *lister) add(part *partition.Partition, entries []entry.Entry) (seen int
 		l.keyBytes += len(r.Key)
 	}
 	return len(entries), nil
+}
+
+// needsRecord reports whether an index entry alone says too little. The preview of a move needs the
+// expiry, which is among the options.
+func (l *lister) needsRecord(e entry.Entry) bool {
+	isMove := l.f.Reach != nil && l.f.Reach.Due != 0
+	return !l.isCounting || l.f.Key != nil || isMove && e.Flags.Has(entry.HasOptions)
+}
+
+// readMatch reads the record of an entry, and applies the rest of the filter.
+func (l *lister) readMatch(
+	part *partition.Partition, e entry.Entry,
+) (_ Record, isMatch bool, _ error) {
+	if err := l.ctx.Err(); err != nil {
+		return Record{}, false, err
+	}
+	l.reads--
+	l.bytes -= int(e.Length)
+	r, staged, err := read(part, e)
+	if errors.Is(err, errNoLongerPending) {
+		return r, false, nil
+	}
+	hasKey := l.f.Key == nil || staged.Record.Key != nil && bytes.Equal(l.f.Key, r.Key)
+	return r, hasKey && strings.HasPrefix(r.ID, l.f.IDPrefix), err
 }

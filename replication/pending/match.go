@@ -5,6 +5,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/log/batch/offsetset"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/dues"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -22,12 +24,17 @@ type wireMatches struct {
 	Partitions []partitionMatches `json:"Partitions"`
 	Next       string             `json:"Next"`
 	IsLagging  bool               `json:"Lagging,omitempty"`
+	// Topic is set if the leader has obeyed Filter.Reach.
+	Topic metadata.TopicID `json:"Topic,omitzero"`
 }
 
 type partitionMatches struct {
 	Topic     string `json:"Topic"`
 	Partition int32  `json:"Partition"`
-	Matched   int64  `json:"Matched"`
+	Outlook
+	// A preview also has the fields of Counted.
+	End      entry.Position `json:"End,omitzero"`
+	Restless offsetset.Set  `json:"Restless,omitzero"`
 }
 
 func matchByPartition(ctx context.Context, n Node, f Filter) (wireMatches, error) {
@@ -35,7 +42,7 @@ func matchByPartition(ctx context.Context, n Node, f Filter) (wireMatches, error
 	l := newLister(ctx, &f)
 	l.isCounting = true
 	next, err := l.run(n)
-	return wireMatches{l.counts, next, l.isLagging}, err
+	return wireMatches{l.counts, next, l.isLagging, l.binding.topic}, err
 }
 
 // matchesAll reports whether all of a partition's records are known to match the filter and to be
@@ -55,30 +62,31 @@ func (l *lister) count(part *partition.Partition, n int64) {
 	if last >= 0 && l.counts[last].Partition == part.Index() && l.counts[last].Topic == part.Topic() {
 		l.counts[last].Matched += n
 	} else if n > 0 {
-		l.counts = append(l.counts, partitionMatches{part.Topic(), part.Index(), n})
+		l.counts = append(l.counts,
+			partitionMatches{Topic: part.Topic(), Partition: part.Index(), Outlook: Outlook{Matched: n}})
 	}
 }
 
-// mergeMatches adds up the leaders' pages until the earliest of their cursors. The next page counts
+// mergeMatches joins the leaders' pages until the earliest of their cursors. The next page counts
 // the partitions after that cursor again.
-func mergeMatches(pages []wireMatches) (m Matches, _ error) {
+func mergeMatches(pages []wireMatches) (parts []partitionMatches, next string, _ error) {
 	var end cursor
 	for _, page := range pages {
 		c, err := parseCursor(page.Next)
 		if err != nil {
-			return m, err
+			return nil, "", err
 		}
-		if page.Next != "" && (m.Next == "" || compareCursors(c, end) < 0) {
-			end, m.Next = c, page.Next
+		if page.Next != "" && (next == "" || compareCursors(c, end) < 0) {
+			end, next = c, page.Next
 		}
 	}
 	for _, page := range pages {
 		for _, p := range page.Partitions {
 			order := cmp.Or(strings.Compare(p.Topic, end.topic), cmp.Compare(p.Partition, end.partition))
-			if m.Next == "" || order <= 0 {
-				m.Matched += p.Matched
+			if next == "" || order <= 0 {
+				parts = append(parts, p)
 			}
 		}
 	}
-	return m, nil
+	return parts, next, nil
 }

@@ -93,7 +93,7 @@ func listAsLeader(ctx context.Context, n *leaderView, f wireFilter) (wirePage, e
 	l := newLister(ctx, new(f.filter()))
 	next, err := l.run(n)
 	page := pageToWire(l.records, next)
-	page.IsLagging = l.isLagging
+	page.IsLagging, page.IsBound = l.isLagging, f.Reach != nil
 	return page, err
 }
 
@@ -115,6 +115,7 @@ func NewOperations(peers *cluster.Peers, n Node, pausesAtOnce int) *Operations {
 	histogramOp.serve(c)
 	executeOp.serve(c)
 	cancelIDOp.serve(c)
+	cancelCountedOp.serve(c)
 	endedOp.serve(c)
 	pauseOp.serve(c)
 	overdueOp.serve(c)
@@ -133,6 +134,9 @@ func (c *Operations) ListPending(ctx context.Context, f Filter) (page Page, _ er
 	pages, gaps, err := listOp.gather(ctx, c, s, filterToWire(f))
 	gaps.IsLagging = slices.ContainsFunc(pages, isPageLagging)
 	page.Gaps = gaps
+	if f.Reach != nil && slices.ContainsFunc(pages, func(p wirePage) bool { return !p.IsBound }) {
+		return page, errUnbound
+	}
 	if err == nil {
 		page.Records, page.Next, err = mergePages(&f, pages)
 	}
@@ -166,8 +170,11 @@ func (c *Operations) MatchPending(ctx context.Context, f Filter) (Matches, error
 	if err != nil {
 		return Matches{}, err
 	}
-	m, err := mergeMatches(responses)
-	m.Gaps = gaps
+	parts, next, err := mergeMatches(responses)
+	m := Matches{Next: next, Gaps: gaps}
+	for i := range parts {
+		m.Matched += parts[i].Matched
+	}
 	m.IsLagging = slices.ContainsFunc(responses, func(r wireMatches) bool { return r.IsLagging })
 	return m, err
 }

@@ -37,7 +37,8 @@ type Timeline struct {
 	Pending       int64 // the exact total
 	Before, After int64 // the records that are due outside of the range
 	IsEstimated   bool
-	// FirstDue and LastDue span all records, also outside of the range. They are 0 without records.
+	// FirstDue and LastDue span all records, also outside of the range. FirstDue passes over paused
+	// records. Both are 0 without others.
 	FirstDue, LastDue timer.UnixMs
 	// Series has the topics with the most records in the range, largest first. If other topics have
 	// records in the range, a series without a topic follows.
@@ -126,8 +127,8 @@ func (q timelineRequest) count(ctx context.Context, n Node) (timelinePart, error
 
 // span extends FirstDue and LastDue to a partition's records.
 func (t *timelinePart) span(part *partition.Partition) error {
-	first, ok, err := part.Schedule().FirstDue()
-	if !ok {
+	first, err := part.Schedule().FirstRun()
+	if first == 0 {
 		return err
 	}
 	last, err := part.Schedule().Summary().Last()

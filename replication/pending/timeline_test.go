@@ -61,12 +61,16 @@ func TestMergedTimelineHasTheLargestTopics(t *testing.T) {
 // TestMergedMatchesEndAtTheFirstCursor checks that no partition is counted on two pages.
 func TestMergedMatchesEndAtTheFirstCursor(t *testing.T) {
 	early, late := cursor{topic: "b", partition: 1}, cursor{topic: "c"}
-	got, err := mergeMatches([]wireMatches{
-		{[]partitionMatches{{"a", 5, 1}, {"b", 2, 1000}, {"c", 0, 1000}}, late.text(), false},
-		{[]partitionMatches{{"b", 1, 10}}, early.text(), false},
-		{[]partitionMatches{{"b", 0, 100}, {"d", 0, 1000}}, "", false},
+	in := func(topic string, index int32) partitionMatches {
+		return partitionMatches{Topic: topic, Partition: index}
+	}
+	got, next, err := mergeMatches([]wireMatches{
+		{Partitions: []partitionMatches{in("a", 5), in("b", 2), in("c", 0)}, Next: late.text()},
+		{Partitions: []partitionMatches{in("b", 1)}, Next: early.text()},
+		{Partitions: []partitionMatches{in("b", 0), in("d", 0)}},
 	})
-	if err != nil || got.Matched != 111 || got.Next != early.text() {
-		t.Errorf("got %+v, %v", got, err)
+	if want := []partitionMatches{in("a", 5), in("b", 1), in("b", 0)}; err != nil || !reflect.DeepEqual(got, want) ||
+		next != early.text() {
+		t.Errorf("got %+v, %q, %v", got, next, err)
 	}
 }

@@ -25,6 +25,7 @@ type (
 		Records   []wireRecord `json:"Records"`
 		Next      string       `json:"Next"`
 		IsLagging bool         `json:"Lagging,omitempty"`
+		IsBound   bool         `json:"IsBound,omitempty"` // the leader has obeyed Filter.Reach
 	}
 )
 

@@ -24,52 +24,101 @@ type topicToDelete struct {
 	// records. Records and Pending are omitted if they are unknown.
 	Records *int64 `json:"records,omitempty"`
 	Pending *int64 `json:"pending,omitempty"`
+
+	Queues []topicQueue `json:"queues,omitempty"`
+	// IsPartial means that queues may be missing.
+	IsPartial bool `json:"queues_partial,omitempty"`
+
+	id [16]byte
 }
 
-func (t topicToDelete) contents() string {
-	text := output.CountOf(int64(t.Partitions), "partition")
-	if t.Records != nil {
-		text += ", " + output.CountOf(*t.Records, "record")
-	}
+func (t *topicToDelete) contents() string {
+	text := output.CountOf(int64(t.Partitions), "partition") + ", " + atMost(t.Records, "record")
 	if t.Pending == nil {
-		return text + ", an unknown number of pending records"
+		text += ", an unknown number of pending records"
+	} else {
+		text += ", " + output.CountOf(*t.Pending, "pending record")
 	}
-	return text + ", " + output.CountOf(*t.Pending, "pending record")
+	for _, q := range t.Queues {
+		text += "\n  queue " + output.Visible(&q.Group, nil) + " loses " + q.loss()
+	}
+	if t.IsPartial {
+		text += "\n  further queues may use it; their coordinators do not respond"
+	}
+	return text
 }
 
-// previewTopicDeletion prints the topics that exist, and returns an error for each of the others.
-func (c Admin) previewTopicDeletion(
-	ctx context.Context, p *output.Printer, names []string,
-) (rejected []error, _ error) {
-	all, rejected, err := c.describeContents(ctx, names)
-	if err != nil {
-		return nil, err
+// atMost formats an upper bound, which is nil if it is unknown.
+func atMost(n *int64, noun string) string {
+	if n == nil {
+		return "an unknown number of " + noun + "s"
 	}
-	for _, d := range all {
-		name := output.Visible(&d.Topic, nil)
+	return output.AtMost(*n, noun)
+}
+
+func (t *topicToDelete) addTo(losses *service.Losses) {
+	losses.AddTopic(t.Topic, t.id, t.Records, t.Pending)
+	for _, q := range t.Queues {
+		losses.AddQueue(t.Topic, q.Group, q.Unfinished)
+	}
+	if t.IsPartial {
+		losses.AddUnknownQueues()
+	}
+}
+
+// topicsToDelete describes the topics that can be deleted, and has an error for each other one.
+func (c Admin) topicsToDelete(
+	ctx context.Context, names []string,
+) (all []topicToDelete, rejected []error, _ error) {
+	described, rejected, err := c.describeContents(ctx, names)
+	if len(described) == 0 {
+		return nil, rejected, err
+	}
+	queues, isPartial := c.queuesByTopic(ctx)
+	for _, d := range described {
 		if d.Internal {
-			rejected = append(rejected, service.Errorf("topic %s is internal and cannot be deleted", name))
+			rejected = append(rejected, service.Errorf("topic %s is internal and cannot be deleted",
+				output.Visible(&d.Topic, nil)))
 			continue
 		}
-		one := topicToDelete{true, d.Topic, len(d.Partitions), retainedOffsets(d.Partitions), d.pending}
-		if err := p.Result(one, "would delete: %s, %s", name, one.contents()); err != nil {
-			return nil, err
-		}
+		all = append(all, topicToDelete{
+			true, d.Topic, len(d.Partitions), retainedOffsets(d.Partitions), d.pending, queues[d.Topic],
+			isPartial, d.id,
+		})
 	}
-	return rejected, nil
+	return all, rejected, nil
 }
 
-// Contents describes what the deletion of a queue's topic destroys. Each item follows a comma.
-func (c Admin) Contents(ctx context.Context, topic string) (text string, _ error) {
-	described, _, err := c.describeContents(ctx, []string{topic})
-	for _, d := range described {
-		if records := retainedOffsets(d.Partitions); records != nil {
-			text = ", " + output.CountOf(*records, "record")
+func printTopicsToDelete(p *output.Printer, all []topicToDelete) error {
+	for i := range all {
+		one := &all[i]
+		err := p.Result(one, "would delete: %s, %s", output.Visible(&one.Topic, nil), one.contents())
+		if err != nil {
+			return err
 		}
-		if d.pending == nil {
+	}
+	return nil
+}
+
+// Contents describes what the deletion of a queue's topic destroys, and adds that to losses. Each
+// item follows a comma.
+func (c Admin) Contents(
+	ctx context.Context, topic string, losses *service.Losses,
+) (text string, _ error) {
+	all, _, err := c.topicsToDelete(ctx, []string{topic})
+	for i := range all {
+		t := &all[i]
+		t.addTo(losses)
+		text = ", " + atMost(t.Records, "record")
+		for _, q := range t.Queues {
+			if q.hasJobs() {
+				text += ", " + atMost(q.Unfinished, "unfinished job")
+			}
+		}
+		if t.Pending == nil {
 			text += ", an unknown number of scheduled jobs"
-		} else if *d.pending > 0 {
-			text += ", " + output.CountOf(*d.pending, "scheduled job")
+		} else if *t.Pending > 0 {
+			text += ", " + output.CountOf(*t.Pending, "scheduled job")
 		}
 	}
 	return text, err

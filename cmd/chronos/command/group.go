@@ -80,8 +80,40 @@ type GroupListed struct {
 }
 
 // Groups lists the groups that match the filters, sorted by ID. An empty filter matches all groups.
-// It sends the request itself, because kadm does not return group types.
+// It fails if groups may be missing.
 func (c Admin) Groups(ctx context.Context, types, states []string) ([]GroupListed, error) {
+	all, err := c.someGroups(ctx, types, states)
+	if err != nil {
+		return nil, err
+	}
+	return all, c.coordinatorGap(ctx, offsetsTopic, "groups")
+}
+
+// The partitions of these topics have the coordinators of groups and of transactions.
+const offsetsTopic, transactionsTopic = "__consumer_offsets", "__transaction_state"
+
+// coordinatorGap returns an error if a list from all brokers may lack some things, because a
+// partition of their coordinators' topic has no leader. Not every user may see that topic, but
+// each can see that the cluster has no controller.
+func (c Admin) coordinatorGap(ctx context.Context, topic, things string) error {
+	found, err := service.Metadata(ctx, c.Raw, topic)
+	if err != nil {
+		return err
+	}
+	isMissing := found.ControllerID < 0
+	for _, t := range found.Topics {
+		isMissing = isMissing || slices.ContainsFunc(t.Partitions,
+			func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader < 0 })
+	}
+	if !isMissing {
+		return nil
+	}
+	return service.Errorf("some %s may be missing, because their coordinators are unavailable; see "+
+		"chronos doctor", things)
+}
+
+// someGroups sends the request itself, because kadm does not return group types.
+func (c Admin) someGroups(ctx context.Context, types, states []string) ([]GroupListed, error) {
 	r := kmsg.NewPtrListGroupsRequest()
 	r.TypesFilter, r.StatesFilter = types, states
 	resp, err := r.RequestWith(ctx, c.Raw)
@@ -126,12 +158,13 @@ func (g *groupCommand) newList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		all, err := admin.Groups(ctx, types, states)
+		all, err := admin.someGroups(ctx, types, states)
 		if err != nil {
 			return err
 		}
 		head := []string{"GROUP", "TYPE", "STATE", "PROTOCOL TYPE"}
-		return output.List(p, all, "there are no groups", head, func(one GroupListed) []string {
+		gap, none := admin.coordinatorGap(ctx, offsetsTopic, "groups"), "there are no groups"
+		return output.PartialList(p, all, gap, none, head, func(one GroupListed) []string {
 			row := []string{output.NameCell(one.Group), one.Type, one.State}
 			if one.ProtocolType != "" { // It is empty if the group never had members.
 				row = append(row, output.Cell(&one.ProtocolType, nil))

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -272,39 +273,42 @@ func (t *topicCommand) newDelete() *cobra.Command {
 		Args:    AtLeastOne("TOPIC"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		if dryRun {
-			rejected, err := admin.previewTopicDeletion(ctx, p, args)
-			if err != nil {
+			all, rejected, err := admin.topicsToDelete(ctx, args)
+			if err = cmp.Or(err, printTopicsToDelete(p, all)); err != nil {
 				return err
 			}
 			return errors.Join(append(rejected, commonflag.EndDryRun(p))...)
 		}
-		if !yes {
-			if err := admin.confirmTopicDeletion(ctx, cmd, args); err != nil {
-				return err
-			}
+		apply := func() error { return admin.deleteTopics(cmd.Context(), p, args) }
+		if yes || !commonflag.HasTerminal(cmd) { // Scripts have never needed --yes.
+			return apply()
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), Timeout) // The user has taken time.
-		defer cancel()
-		responses, err := admin.DeleteTopics(ctx, args...)
-		if err != nil {
-			return err
-		}
-		var rejected []error
-		for _, one := range byName(responses) {
-			if one.Err != nil {
-				rejected = append(rejected, TopicError(one.Topic, one.Err, one.ErrMessage))
-				continue
-			}
-			err := p.Result(topicDeleted{one.Topic}, "deleted: %s", output.Visible(&one.Topic, nil))
-			if err != nil {
-				return err
-			}
-		}
-		return errors.Join(rejected...)
+		return admin.confirmTopicDeletion(cmd, args, apply)
 	})
 	commonflag.DryRun(cmd.Flags(), &dryRun)
 	commonflag.Yes(cmd.Flags(), &yes)
 	return cmd
+}
+
+func (c Admin) deleteTopics(ctx context.Context, p *output.Printer, names []string) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	responses, err := c.DeleteTopics(ctx, names...)
+	if err != nil {
+		return err
+	}
+	var rejected []error
+	for _, one := range byName(responses) {
+		if one.Err != nil {
+			rejected = append(rejected, TopicError(one.Topic, one.Err, one.ErrMessage))
+			continue
+		}
+		err := p.Result(topicDeleted{one.Topic}, "deleted: %s", output.Visible(&one.Topic, nil))
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(rejected...)
 }
 
 // byName returns the responses sorted by topic name. kadm would sort them by the random topic IDs.

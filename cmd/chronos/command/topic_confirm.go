@@ -3,72 +3,66 @@ package command
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// confirmTopicDeletion asks only at a terminal, and only if work that is still to be done may be
-// lost. Scripts have never needed --yes, and some of them have a terminal.
-func (c Admin) confirmTopicDeletion(ctx context.Context, cmd *cobra.Command, names []string) error {
-	if !commonflag.HasTerminal(cmd) {
-		return nil
-	}
-	question := "Delete " + output.CountOf(int64(len(names)), "topic")
-	if c.mayHaveJobs(ctx, names) {
-		question += " with unfinished jobs"
-	} else if !c.mayHavePending(ctx, names) {
-		return nil
-	}
-	err := commonflag.Ask(cmd, func(p *output.Printer) error {
-		// A topic that is broken can still be deleted.
-		rejected, err := c.previewTopicDeletion(ctx, p, names)
-		if err := errors.Join(append(rejected, err)...); err != nil {
-			p.Warn("the preview is incomplete: " + usage.OneLine(err))
+// confirmTopicDeletion calls apply, and asks first if work that is still to be done may be lost.
+func (c Admin) confirmTopicDeletion(cmd *cobra.Command, names []string, apply func() error) error {
+	// A topic that is broken can still be deleted, so no error ends the command.
+	survey := func() (all []topicToDelete, losses service.Losses, gaps error, isUnknown bool) {
+		ctx, cancel := context.WithTimeout(cmd.Context(), Timeout) // The user takes time in between.
+		defer cancel()
+		all, rejected, err := c.topicsToDelete(ctx, names)
+		for i := range all {
+			all[i].addTo(&losses)
 		}
-		return nil
-	}, question+"?")
-	if err != nil {
-		return service.Errorf("%v", err)
+		if err != nil {
+			losses.AddUnknownQueues()
+		}
+		return all, losses, errors.Join(append(rejected, err)...), err != nil
 	}
-	return nil
+	return commonflag.Change[service.Losses]{
+		Preview: func(p *output.Printer) (service.Losses, string, error) {
+			all, losses, gaps, isUnknown := survey()
+			stake, isAtStake := stakeOf(all)
+			if !isAtStake && !isUnknown {
+				return losses, "", nil
+			}
+			err := printTopicsToDelete(p, all)
+			if gaps != nil {
+				p.Warn("the preview is incomplete: " + usage.OneLine(gaps))
+			}
+			return losses, "Delete " + output.CountOf(int64(len(names)), "topic") + stake + "?", err
+		},
+		Apply: func(shown service.Losses) error {
+			_, losses, _, _ := survey()
+			if err := service.Unshown(losses, shown); err != nil {
+				return err
+			}
+			return apply()
+		},
+	}.Ask(cmd)
 }
 
-// mayHavePending is also true if the number of a topic's pending records is unknown.
-func (c Admin) mayHavePending(ctx context.Context, names []string) bool {
-	all, _, err := c.describeContents(ctx, names)
-	return err != nil || slices.ContainsFunc(all, func(d topicDescribed) bool {
-		return !d.Internal && (d.pending == nil || *d.pending > 0)
-	})
-}
-
-// mayHaveJobs reports whether a share group that the user sees has a lag in one of the topics, or
-// an unknown one.
-func (c Admin) mayHaveJobs(ctx context.Context, names []string) bool {
-	var request kmsg.DescribeShareGroupOffsetsRequest
-	for _, id := range group.ShareGroups(ctx, c.Raw) {
-		request.Groups = append(request.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: id})
-	}
-	if len(request.Groups) == 0 {
-		return false
-	}
-	response, _ := request.RequestWith(ctx, c.Raw) // It has the groups whose coordinators responded.
-	lags := func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool {
-		return p.Lag > 0 || p.Lag < 0 && p.StartOffset >= 0
-	}
-	for i := 0; response != nil && i < len(response.Groups); i++ {
-		for _, t := range response.Groups[i].Topics {
-			if slices.Contains(names, t.Topic) && slices.ContainsFunc(t.Partitions, lags) {
-				return true
+// stakeOf reports whether the topics may have pending records or jobs. text names the jobs.
+func stakeOf(all []topicToDelete) (text string, isAtStake bool) {
+	for i := range all {
+		t := &all[i]
+		isAtStake = isAtStake || t.IsPartial || t.Pending == nil || *t.Pending > 0
+		for _, q := range t.Queues {
+			switch {
+			case q.hasJobs():
+				return " with unfinished jobs", true
+			case q.HasDeadLetters && (t.Records == nil || *t.Records > 0):
+				text, isAtStake = " with dead letters", true
 			}
 		}
 	}
-	return false
+	return text, isAtStake
 }

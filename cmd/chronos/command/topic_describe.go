@@ -30,6 +30,7 @@ type topicDescribed struct {
 	// Paused is set if the deliveries of any partition are paused.
 	Paused bool `json:"paused,omitempty"`
 
+	id       [16]byte
 	pending  *int64 // the number of pending records, or nil if the broker does not report it
 	hasState bool   // the broker has responded to the request for Paused and pending
 }
@@ -138,7 +139,7 @@ func (c Admin) describeContents(
 	for _, name := range existing {
 		one := topics[name]
 		d := topicDescribed{
-			Topic: name, Internal: one.IsInternal,
+			Topic: name, Internal: one.IsInternal, id: one.ID,
 			Partitions: []topicPartition{}, // [] instead of null in JSON
 		}
 		d.hasState = states[name] != nil

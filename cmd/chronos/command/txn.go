@@ -68,7 +68,9 @@ func (t *txnCommand) newList() *cobra.Command {
 			listed = append(listed, txnListed{one.TxnID, one.State, one.ProducerID})
 		}
 		head := []string{"TRANSACTIONAL ID", "STATE", "PRODUCER ID"}
-		return output.List(p, listed, "there are no transactional IDs", head, func(l txnListed) []string {
+		const none = "there are no transactional IDs"
+		gap := client.coordinatorGap(ctx, transactionsTopic, "transactional IDs")
+		return output.PartialList(p, listed, gap, none, head, func(l txnListed) []string {
 			return []string{output.NameCell(l.TransactionalID), l.State, fmt.Sprint(l.ProducerID)}
 		})
 	})

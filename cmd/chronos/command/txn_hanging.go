@@ -123,6 +123,9 @@ func withoutCoordinator(
 	}
 	slices.Sort(ids)
 	listed, err := client.ListTransactions(ctx, slices.Compact(ids), nil)
+	if err == nil { // A transaction whose coordinator is away would seem to hang.
+		err = client.coordinatorGap(ctx, transactionsTopic, "transactional IDs")
+	}
 	if err != nil || len(listed) == 0 {
 		return open, err
 	}

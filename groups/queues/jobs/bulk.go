@@ -42,6 +42,8 @@ type Bulk struct {
 	Drops   bool // otherwise the jobs are retried
 	DryRun  bool
 	Cursor  string // the Next of the previous step
+	// Reach, if set, keeps the step to the jobs that a dry run has matched.
+	Reach *Reach
 	// Sees is required. The step leaves out the topics on which the caller lacks Read.
 	Sees queues.TopicCheck
 	// Redrive has the options for the retry of dead jobs. Its filter and its limit are ignored.
@@ -59,6 +61,7 @@ type BulkResult struct {
 	Next    string // empty after the last step
 	// Obstacle is as in Redriven, for the dead jobs among LeftOut.
 	Obstacle string
+	Reach    Reach // the matched jobs of a dry run
 }
 
 // ChangeJobs runs one step. It is safe to repeat. After an error, the result counts the jobs that
@@ -103,18 +106,24 @@ func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkR
 		}
 		return isLeftOut
 	})
+	if b.Reach != nil {
+		jobs = l.within(b.Reach, jobs)
+	}
+	if b.DryRun {
+		r.Reach = l.reachOf(jobs)
+	}
 	r.Matched, r.Next = len(jobs), l.bulkCursor()
-	for len(jobs) > 0 && err == nil {
-		count := 1
-		for count < len(jobs) && jobs[count].isStoredWith(&jobs[0]) {
-			count++
+	l.eachPlace(jobs, func(_ string, together []Job) {
+		if err != nil {
+			return
 		}
 		var c ledger.Changed
-		if c, err = l.changeAll(&b, jobs[:count]); jobs[0].DeadLetter != nil && !b.Drops {
+		c, err = l.changeAll(&b, together)
+		if together[0].DeadLetter != nil && !b.Drops {
 			r.Redriven += c.Jobs
 		}
-		r.Changed, r.Running, jobs = r.Changed+c.Jobs, r.Running+c.Running, jobs[count:]
-	}
+		r.Changed, r.Running = r.Changed+c.Jobs, r.Running+c.Running
+	})
 	return r, err
 }
 

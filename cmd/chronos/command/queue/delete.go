@@ -43,8 +43,9 @@ type queuePart struct {
 	Name     string `json:"name"`
 	Deleted  bool   `json:"deleted"`
 	Reason   string `json:"reason,omitempty"` // why the part is kept
-	// detail describes what a deletion destroys. apply is nil if the part needs no change.
+	// detail and losses describe what a deletion destroys. apply is nil if the part needs no change.
 	detail string
+	losses service.Losses
 	apply  func(context.Context) error
 }
 
@@ -67,6 +68,16 @@ func (all queueParts) preview(p *output.Printer) error {
 		}
 	}
 	return nil
+}
+
+// losses returns what the deletion destroys.
+func (all queueParts) losses() (losses service.Losses) {
+	for _, part := range all {
+		if part.Deleted {
+			losses = append(append(losses, part.Resource+" "+part.Name), part.losses...)
+		}
+	}
+	return losses
 }
 
 func (all queueParts) delete(ctx context.Context, p *output.Printer) error {
@@ -99,35 +110,38 @@ func (s *shareCommand) newQueueDelete() *cobra.Command {
 			return nil
 		},
 	}, func(ctx context.Context, admin command.Admin, p *output.Printer, args []string) error {
-		parts, err := deleter{admin}.planQueueDeletion(ctx, args[0], cmp.Or(id, args[0]))
+		c, name, groupID := deleter{admin}, args[0], cmp.Or(id, args[0])
+		parts, err := c.planQueueDeletion(ctx, name, groupID)
 		if err != nil {
 			return err
 		}
-		p.Warn(group.DeletionWarnings(ctx, admin.Raw, cmp.Or(id, args[0]))...)
-		if dryRun {
+		p.Warn(group.DeletionWarnings(ctx, admin.Raw, groupID)...)
+		switch {
+		case dryRun:
 			return cmp.Or(parts.preview(p), commonflag.EndDryRun(p))
+		case yes:
+			return parts.delete(ctx, p)
 		}
-		if !yes {
-			if err := confirmQueueDeletion(cmd, parts); err != nil {
-				return err
-			}
-		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), command.Timeout) // The user has taken time.
-		defer cancel()
-		return parts.delete(ctx, p)
+		return commonflag.Change[service.Losses]{
+			Preview: func(p *output.Printer) (service.Losses, string, error) {
+				return parts.losses(), "Delete this queue?", parts.preview(p)
+			},
+			Apply: func(shown service.Losses) (err error) {
+				// During the question, jobs may have arrived, and others may have begun to use a topic.
+				ctx, cancel := context.WithTimeout(cmd.Context(), command.Timeout)
+				defer cancel()
+				parts, err = c.planQueueDeletion(ctx, name, groupID)
+				if err = cmp.Or(err, service.Unshown(parts.losses(), shown)); err != nil {
+					return err
+				}
+				return parts.delete(ctx, p)
+			},
+		}.Confirm(cmd)
 	})
 	cmd.Flags().Var(flagvalue.Name(&id), "group", "ID of the queue's share group (default NAME)")
 	commonflag.DryRun(cmd.Flags(), &dryRun)
 	commonflag.Yes(cmd.Flags(), &yes)
 	return cmd
-}
-
-func confirmQueueDeletion(cmd *cobra.Command, parts queueParts) error {
-	err := commonflag.Confirm(cmd, parts.preview, "Delete this queue?")
-	if err != nil && !errors.As(err, new(*usage.Error)) {
-		return service.Errorf("%v", err)
-	}
-	return err
 }
 
 // deleter sends the requests of chronos queue delete.
@@ -221,7 +235,7 @@ func (c deleter) planTopicDeletion(
 		part.Reason += "; chronos topic delete deletes it"
 		return true, nil
 	}
-	part.detail, err = c.Contents(ctx, part.Name)
+	part.detail, err = c.Contents(ctx, part.Name, &part.losses)
 	name := part.Name
 	part.Deleted, part.apply = true, func(ctx context.Context) error {
 		response, err := c.DeleteTopic(ctx, name)

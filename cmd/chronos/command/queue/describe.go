@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,24 +50,24 @@ func (s *shareCommand) newList() *cobra.Command {
 		Example: "  chronos share list\n  chronos share list -o json | jq -r .group",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list httpapi.ShareList
-			if err := s.request(cmd.Context(), "GET", "/v1/shares", nil, &list); err != nil {
+			all, gap, err := s.listAll(cmd.Context(), url.Values{"limit": {"1000"}})
+			if err != nil {
 				return err
 			}
-			return printShareList(s.Printer(cmd), list.Groups)
+			return printShareList(s.Printer(cmd), all, gap)
 		},
 	})
 }
 
 // printShareList has the last three columns only if a group needs one of them.
-func printShareList(p *output.Printer, all []httpapi.ShareListed) error {
+func printShareList(p *output.Printer, all []httpapi.ShareListed, gap error) error {
 	head := []string{"GROUP", "STATE", "PAUSED", "BLOCKED", "LIMITS"}
 	if !slices.ContainsFunc(all,
 		func(g httpapi.ShareListed) bool { return g.Paused || g.Blocked > 0 || g.Limits != nil }) {
 		head = head[:2]
 	}
 	const none = "there are no share groups"
-	return output.List(p, all, none, head, func(g httpapi.ShareListed) []string {
+	return output.PartialList(p, all, gap, none, head, func(g httpapi.ShareListed) []string {
 		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
 		paused := map[bool]string{false: "no", true: "yes"}[g.Paused]
 		return []string{

@@ -20,8 +20,8 @@ import (
 const purgeHelp = `Drop all unfinished jobs of a queue, while its workers stay connected.
 
 A running job finishes its attempt, and is dropped if that fails. Workers can start jobs while the
-command runs, and it may also drop jobs that arrive meanwhile. To prevent the first, pause the
-queue.
+command runs; to prevent that, pause the queue. It drops only the jobs that its question has
+counted. With --yes, it may also drop jobs that arrive meanwhile.
 
 Dead jobs stay, unless --dead is given. Scheduled jobs belong to the topic, and stay too; chronos
 schedule cancel cancels them. No record is deleted, so other groups are not affected.`
@@ -83,28 +83,39 @@ func (b *bulk) runSelected(cmd *cobra.Command, group string) (err error) {
 }
 
 func (b *bulk) run(cmd *cobra.Command, group string) error {
-	ctx, p := cmd.Context(), b.Printer(cmd)
-	preview := func(p *output.Printer) error {
-		r, err := b.steps(ctx, group, true)
+	preview := func(p *output.Printer) (token string, _ error) {
+		r, token, err := b.steps(cmd.Context(), group, httpapi.Confirmation{DryRun: true})
 		if err != nil {
-			return err
+			return "", err
 		}
-		return p.Result(r, "would %s: %s%s", b.verb, jobsText(r.Matched-r.Running, r.Running),
+		return token, p.Result(r, "would %s: %s%s", b.verb, jobsText(r.Matched-r.Running, r.Running),
 			r.remarks(b.verb))
 	}
-	if b.body.DryRun {
-		if err := preview(p); err != nil {
+	switch p := b.Printer(cmd); {
+	case b.body.DryRun:
+		if _, err := preview(p); err != nil {
 			return err
 		}
 		return commonflag.EndDryRun(p)
+	case b.verb != "drop" || b.yes:
+		return b.apply(cmd, group, nil)
 	}
-	if b.verb == "drop" && !b.yes {
-		question := "Drop these jobs from " + output.Visible(&group, nil) + "?"
-		if err := commonflag.Confirm(cmd, preview, question); err != nil {
-			return err
-		}
-	}
-	r, err := b.steps(ctx, group, false)
+	return commonflag.Change[string]{
+		Preview: func(p *output.Printer) (string, string, error) {
+			token, err := preview(p)
+			if err == nil && token == "" {
+				err = httpapi.ErrNoToken
+			}
+			return token, "Drop these jobs from " + output.Visible(&group, nil) + "?", err
+		},
+		Apply: func(token string) error { return b.apply(cmd, group, &token) },
+	}.Confirm(cmd)
+}
+
+// apply changes the jobs. token is nil without a preview.
+func (b *bulk) apply(cmd *cobra.Command, group string, token *string) error {
+	p := b.Printer(cmd)
+	r, _, err := b.steps(cmd.Context(), group, httpapi.Confirmation{Preview: token})
 	if err != nil && r.Matched == 0 {
 		return err
 	} else if err != nil {
@@ -145,14 +156,16 @@ func jobsText(jobs, running int) string {
 	return text
 }
 
-// steps sends requests until the last one, and returns their sum.
-func (b *bulk) steps(ctx context.Context, group string, isDryRun bool) (sum bulkResult, _ error) {
+// steps sends requests until the last one, and returns their sum, and a dry run's token.
+func (b *bulk) steps(
+	ctx context.Context, group string, how httpapi.Confirmation,
+) (sum bulkResult, token string, _ error) {
 	body := b.body
-	body.DryRun, sum.DryRun = isDryRun, isDryRun
+	body.Confirmation, sum.DryRun = how, how.DryRun
 	for {
 		var a httpapi.JobsChanged
 		if err := b.request(ctx, "POST", httpapi.SharePath(group)+"/jobs/"+b.verb, body, &a); err != nil {
-			return sum, err
+			return sum, "", err
 		}
 		sum.Matched, sum.Changed = sum.Matched+a.Matched, sum.Changed+a.Changed
 		sum.Redriven, sum.LeftOut.Dead = sum.Redriven+a.Redriven, sum.LeftOut.Dead+a.LeftOut.Dead
@@ -163,7 +176,7 @@ func (b *bulk) steps(ctx context.Context, group string, isDryRun bool) (sum bulk
 		}
 		sum.Running, body.Cursor = sum.Running+a.Running, a.NextCursor
 		if body.Cursor == "" {
-			return sum, nil
+			return sum, a.Preview, nil
 		}
 	}
 }

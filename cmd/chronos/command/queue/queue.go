@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/url"
 	"slices"
@@ -188,41 +189,51 @@ func (s *shareCommand) newQueueList() *cobra.Command {
 		Example: "  chronos queue list\n  chronos queue list -o json | jq .jobs.ready",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var all []httpapi.ShareListed
-			var unreachable []int32
-			for query := (url.Values{"counts": {"true"}}); ; {
-				var page httpapi.ShareList
-				err := s.request(cmd.Context(), "GET", "/v1/shares?"+query.Encode(), nil, &page)
-				if err != nil {
-					return err
-				}
-				all, unreachable = append(all, page.Groups...), append(unreachable, page.Unreachable...)
-				query.Set("cursor", page.NextCursor)
-				if page.NextCursor == "" {
-					break
-				}
+			all, gap, err := s.listAll(cmd.Context(), url.Values{"counts": {"true"}})
+			if err != nil {
+				return err
 			}
-			if len(unreachable) > 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "chronos: warning: broker %d does not respond, so queues "+
-					"or counts may be missing\n", unreachable[0])
-			}
-			return printQueues(s.Printer(cmd), all)
+			return printQueues(s.Printer(cmd), all, gap)
 		},
 	})
 }
 
-func printQueues(p *output.Printer, all []httpapi.ShareListed) error {
+// listAll fetches all pages of share groups. gap says why some may be missing.
+func (s *shareCommand) listAll(
+	ctx context.Context, query url.Values,
+) (all []httpapi.ShareListed, gap, err error) {
+	for {
+		var page httpapi.ShareList
+		if err := s.request(ctx, "GET", "/v1/shares?"+query.Encode(), nil, &page); err != nil {
+			return nil, nil, err
+		}
+		all = append(all, page.Groups...)
+		if len(page.Unreachable) > 0 {
+			gap = fmt.Errorf("broker %d does not respond, so queues or counts may be missing; see "+
+				"chronos cluster status", page.Unreachable[0])
+		}
+		if page.NextCursor == "" {
+			return all, gap, nil
+		}
+		query.Set("cursor", page.NextCursor)
+	}
+}
+
+func printQueues(p *output.Printer, all []httpapi.ShareListed, gap error) error {
 	const none = "there are no queues; chronos queue create NAME creates one"
 	head := []string{
 		"QUEUE", "WORKERS", "READY", "RUNNING", "RETRYING", "BLOCKED", "DEAD", "PAUSED", "LIMITS",
 	}
-	return output.List(p, all, none, head, func(g httpapi.ShareListed) []string {
+	return output.PartialList(p, all, gap, none, head, func(g httpapi.ShareListed) []string {
 		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
 		row := []string{output.NameCell(string(id)), "-", "-", "-", "-", "-", "-"}
 		if j := g.Jobs; j != nil && g.MemberCount != nil {
 			workers := int64(*g.MemberCount + g.HTTPWorkers)
 			for i, n := range []*int64{&workers, &j.Ready, &j.Running, &j.Retrying, &j.Blocked, j.Dead} {
 				row[1+i] = output.OffsetCell(n)
+			}
+			if j.IsPartial {
+				row[2] += " or more"
 			}
 		}
 		return append(row, map[bool]string{false: "no", true: "yes"}[g.Paused], g.Limits.String())

@@ -198,13 +198,15 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	if r.hasFilter && r.dryRun || r.isTopicUnread {
 		return r.countSelected(ctx, p)
 	}
-	count := httpapi.Redrive{DryRun: true, AllGroups: r.body.AllGroups}
+	count := httpapi.Redrive{AllGroups: r.body.AllGroups}
+	count.DryRun = true
 	if err := r.request(ctx, "POST", r.path, count, &r.sum); err != nil {
 		return err
 	}
+	r.sum.Preview = "" // The command passes Until instead.
 	if r.dryRun {
 		return p.Result(r.sum, "%s left to process in %s, including any of other groups%s\n%s",
-			output.CountOf(r.sum.Left, "dead-letter record"), output.Graphic(r.sum.Topic), r.remarks(),
+			output.AtMost(r.sum.Left, "dead-letter record"), output.Graphic(r.sum.Topic), r.remarks(),
 			r.dryRunEnd())
 	}
 	total := r.sum.Left + r.sum.Unreachable // The count has no filter, and --topic may reach those.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/schollz/progressbar/v3"
-	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
@@ -62,23 +61,30 @@ func (s *bulkTotals) add(a httpapi.BulkResponse) {
 	s.DueMs, s.Jobs, s.JobsUncounted = a.DueMs, a.Jobs, a.JobsUncounted // Only the last page has jobs.
 }
 
-// applyBulk applies an operation to a selection and prints the totals.
-func (s *scheduleCommand) applyBulk(
-	cmd *cobra.Command, o operation, sel *selection, body map[string]any,
-) error {
-	selected := sel.params()
-	m := &bulkOperation{client: s.PacedClient(), path: o.bulkPath, body: maps.Clone(selected)}
-	maps.Copy(m.body, body)
-	if o.use == "now" {
-		m.body["in"] = "0"
+// bulkBody returns the selection with the operation's parameters.
+func (r *request) bulkBody() map[string]any {
+	body := maps.Clone(r.selected)
+	maps.Copy(body, r.body)
+	if r.o.use == "now" {
+		body["in"] = "0"
+	}
+	return body
+}
+
+// applyBulk applies the operation to the selection and prints the totals. token may be empty.
+func (r *request) applyBulk(sel *selection, token string) error {
+	cmd, o := r.cmd, r.o
+	m := &bulkOperation{client: r.PacedClient(), path: o.bulkPath, body: r.bulkBody()}
+	if token != "" {
+		m.body["preview"] = token
 	}
 	if output.IsTerminal(os.Stderr) {
 		m.screen = cmd.ErrOrStderr()
 	}
-	m.startBar(cmd.Context(), o.done, selected)
+	m.startBar(cmd.Context(), o.done, r.selected)
 	err := m.run(cmd.Context())
 	m.clear()
-	p := s.Printer(cmd)
+	p := r.Printer(cmd)
 	p.Warn(m.sum.Warnings...)
 	if err != nil {
 		if m.sum.Done > 0 {
@@ -197,6 +203,9 @@ func (m *bulkOperation) startBar(ctx context.Context, what string, selected map[
 const unknownTotal = -1
 
 func (m *bulkOperation) total(ctx context.Context, selected map[string]any) int64 {
+	if m.body["preview"] != nil { // The topic may have more records by now.
+		return unknownTotal
+	}
 	for name := range selected {
 		if name != "topic" && name != "partition" {
 			return unknownTotal

@@ -19,7 +19,7 @@ func printCounts(p *output.Printer, c httpapi.Counts) error {
 		row := []string{
 			one.Topic, strconv.Itoa(int(one.Partition)), strconv.FormatInt(one.Pending, 10), "", "", "",
 		}
-		if one.Pending > 0 {
+		if one.NextDueMs != 0 {
 			row[3], row[4] = output.Timestamp(one.NextDueMs), p.TimeUntil(one.NextDueMs)
 		}
 		if one.Paused {

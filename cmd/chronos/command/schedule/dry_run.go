@@ -6,9 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
-
-	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
@@ -38,6 +37,7 @@ type preview struct {
 	Lagging bool                   `json:"lagging,omitempty"`
 	Note    string                 `json:"note,omitempty"`
 
+	token string // binds the change to the server's count
 	// whyNot returns the reason for which the server would refuse to change a record, or "".
 	whyNot func(*httpapi.Schedule) string
 }
@@ -54,59 +54,61 @@ func (v *preview) add(one *httpapi.Schedule) {
 }
 
 // dryRun prints a preview, and changes nothing.
-func (s *scheduleCommand) dryRun(cmd *cobra.Command, show commonflag.Preview) error {
-	p := s.Printer(cmd)
-	if err := show(p); err != nil {
+func (r *request) dryRun() error {
+	p := r.Printer(r.cmd)
+	if _, err := r.showPreview(p, false); err != nil {
 		return err
 	}
 	return commonflag.EndDryRun(p)
 }
 
-// confirm prints the preview of an operation on a selection, and returns nil if the user agrees.
-func (s *scheduleCommand) confirm(cmd *cobra.Command, o operation, show commonflag.Preview) error {
-	if !s.interactive() {
+// confirm applies the operation to those records of a selection that the user has agreed to.
+func (r *request) confirm(sel *selection) error {
+	if !r.interactive() {
 		return usage.Errorf("the selection may match many records: add --yes, or review them first " +
 			"with --dry-run")
 	}
-	return commonflag.Ask(cmd, show, o.question)
+	return commonflag.Change[string]{
+		Preview: func(p *output.Printer) (string, string, error) {
+			token, err := r.showPreview(p, true)
+			return token, r.o.question, err
+		},
+		Apply: func(token string) error { return r.applyBulk(sel, token) },
+	}.Ask(r.cmd)
 }
 
-// showPreview prints the records and the jobs that an operation would change: the record that args
-// names, or else the selected ones. It only reads the topic, which the operation must do too.
-func (s *scheduleCommand) showPreview(
-	cmd *cobra.Command, p *output.Printer, o operation, args []string, selected, body map[string]any,
-) (err error) {
-	ctx, client := cmd.Context(), s.Client()
+// showPreview prints the records and the jobs that the operation would change.
+func (r *request) showPreview(p *output.Printer, needsToken bool) (token string, err error) {
+	ctx, client, started := r.cmd.Context(), r.Client(), r.Printer(r.cmd).Now
 	v := preview{DryRun: true, Schedules: []httpapi.Schedule{}}
 	v.whyNot = func(one *httpapi.Schedule) string {
-		if o.use == "cancel" {
+		if r.o.use == "cancel" {
 			return ""
 		}
-		now := client.ServerTime(s.Printer(cmd).Now) // Only a response has told the client that time.
-		due, _ := newDue(body, now)                  // Its error is reported below.
+		now := client.ServerTime(started) // Only a response has told the client that time.
+		due, _ := newDue(r.body, now)     // Its error is reported below.
 		return (&pending.Record{Expire: one.ExpireMs, Paused: one.Paused}).WhyNotDue(due, now)
 	}
-	if len(args) > 0 {
-		err = v.addOne(ctx, client, [3]string(args))
+	if len(r.args) > 0 {
+		err = v.addOne(ctx, client, [3]string(r.args))
 	} else {
-		err = v.addSelection(ctx, client, maps.Clone(selected))
+		err = r.addSelection(&v, client, needsToken)
 	}
-	if err == nil && o.use == "cancel" {
-		err = v.addJobs(ctx, client, selected)
+	if err == nil && r.o.use == "cancel" && v.token == "" {
+		err = v.addJobs(ctx, client, r.selected)
+	}
+	p.Now = client.ServerTime(r.Printer(r.cmd).Now)
+	if err == nil && v.DueMs == 0 {
+		v.DueMs, err = newDue(r.body, p.Now)
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
-	p.Now = client.ServerTime(s.Printer(cmd).Now)
-	v.DueMs, err = newDue(body, p.Now)
-	if err != nil {
-		return err
+	if v.Matched+v.Refused == 0 && r.o.use != "cancel" {
+		v.Note = noteOn(ctx, client, r.selected)
 	}
-	if v.Matched+v.Refused == 0 && o.use != "cancel" {
-		v.Note = noteOn(ctx, client, selected)
-	}
-	defer warnLagging(cmd, v.Lagging)
-	return v.print(p, o)
+	defer warnLagging(r.cmd, v.Lagging)
+	return v.token, v.print(p, r.o)
 }
 
 // newDue returns the due time that the request body of a move asks for, or 0 without a body.
@@ -137,26 +139,60 @@ func (v *preview) addOne(ctx context.Context, client *remote.HTTPClient, name [3
 	return err
 }
 
-func (v *preview) addSelection(
-	ctx context.Context, client *remote.HTTPClient, params map[string]any,
-) error {
+// addSelection lists the first records, and lets the server count the others. That needs the
+// permission for the change, so a --dry-run without it lists all records.
+func (r *request) addSelection(v *preview, client *remote.HTTPClient, needsToken bool) error {
+	params, mayCount := maps.Clone(r.selected), true
 	params["limit"] = pageMax
 	for {
 		var page httpapi.Page
-		if err := client.Call(ctx, "GET", query("/v1/schedules", params), nil, &page); err != nil {
-			return err
-		}
-		if err := page.Offline.Refusal(); err != nil {
+		err := client.Call(r.cmd.Context(), "GET", query("/v1/schedules", params), nil, &page)
+		if err = cmp.Or(err, page.Offline.Refusal()); err != nil {
 			return err
 		}
 		v.Lagging = v.Lagging || page.Lagging
 		for i := range page.Schedules {
 			v.add(&page.Schedules[i])
 		}
-		if page.NextCursor == "" {
+		isLast, hasEnough := page.NextCursor == "", v.Matched+v.Refused >= previewMax
+		switch {
+		case needsToken && (isLast || hasEnough):
+			return r.count(v, client)
+		case isLast:
 			return nil
+		case hasEnough && mayCount:
+			if r.count(v, client) == nil {
+				return nil
+			}
+			mayCount = false
 		}
 		params["cursor"] = page.NextCursor
+	}
+}
+
+// count replaces the counts of a preview with those of the server's dry run.
+func (r *request) count(v *preview, client *remote.HTTPClient) error {
+	var sum bulkTotals
+	body := r.bulkBody()
+	body["dry_run"] = true
+	for {
+		var a httpapi.BulkResponse
+		if err := client.Call(r.cmd.Context(), "POST", r.o.bulkPath, body, &a); err != nil {
+			return err
+		}
+		sum.add(a)
+		body["cursor"] = a.NextCursor
+		switch {
+		case a.NextCursor != "":
+			continue
+		case a.Preview == "":
+			return httpapi.ErrNoToken
+		case r.o.body != nil:
+			v.DueMs = sum.DueMs
+		}
+		v.Matched, v.Refused, v.Reason = sum.Matched-sum.Refused, sum.Refused, sum.Reason
+		v.Jobs, v.token = sum.Jobs, a.Preview
+		return nil
 	}
 }
 
@@ -188,8 +224,8 @@ func (v *preview) print(p *output.Printer, o operation) error {
 	if v.Matched == 1 {
 		text = strings.TrimSuffix(text, "s")
 	}
-	if v.Matched > previewMax {
-		text += fmt.Sprintf(", of which the first %d are shown", previewMax)
+	if v.Matched > len(v.Schedules) {
+		text += fmt.Sprintf(", of which the first %d are shown", len(v.Schedules))
 	}
 	text += output.NoteLine(v.Note)
 	if o.body != nil {
@@ -204,8 +240,9 @@ func (v *preview) print(p *output.Printer, o operation) error {
 			rows = append(rows, listRow(p, one))
 		}
 		for _, one := range v.RefusedSchedules {
-			one.State, one.Paused = "refused", false
-			rows = append(rows, listRow(p, one))
+			row := listRow(p, one)
+			row[slices.Index(listTitles, "STATE")] = "refused"
+			rows = append(rows, row)
 		}
 		if err := p.Table(rows); err != nil {
 			return err

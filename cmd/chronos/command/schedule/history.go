@@ -189,11 +189,14 @@ func (p *historyPage) topic(t *httpapi.TopicHistory, isOneOfMany bool) {
 	}
 	for _, r := range t.Pending {
 		details := fmt.Sprintf("Position %s is due in %s.", r.Position, p.TimeUntil(r.DueMs))
-		if r.DueMs < p.Now {
+		due := output.Timestamp(r.DueMs)
+		if r.Paused {
+			due, details = "", fmt.Sprintf("Position %s is paused, and has no next run.", r.Position)
+		} else if r.DueMs < p.Now {
 			details = fmt.Sprintf("Position %s is overdue.", r.Position)
 		}
 		rows = append(rows, []string{
-			"now", "pending", strconv.Itoa(int(r.Partition)), output.Timestamp(r.DueMs), "", "", details,
+			"now", "pending", strconv.Itoa(int(r.Partition)), due, "", "", details,
 		})
 	}
 	if len(rows) > 1 {

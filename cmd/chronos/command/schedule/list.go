@@ -107,7 +107,7 @@ var listTitles = []string{
 // run lists records from cursor up to the limit. It returns the cursor of the next page, or "" if
 // there are no more records.
 func (l *lister) run(ctx context.Context, cursor string) (next string, err error) {
-	rows := [][]string{listTitles}
+	rows, wanted := [][]string{listTitles}, l.limit
 	for {
 		l.params["limit"] = min(l.limit, pageMax)
 		if cursor != "" {
@@ -135,7 +135,9 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 			continue
 		}
 		switch {
-		case l.printer.JSON, len(rows) == 1 && (len(l.offline) > 0 || l.isLagging):
+		case l.limit == wanted && len(l.offline) > 0:
+			return "", l.offline.Refusal()
+		case l.printer.JSON, len(rows) == 1 && l.isLagging:
 			return cursor, nil
 		case len(rows) == 1:
 			return cursor, l.printer.Result(nil, "there are no pending records%s",
@@ -147,12 +149,19 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 }
 
 func listRow(p *output.Printer, one httpapi.Schedule) []string {
+	due, in := output.Timestamp(one.DueMs), p.TimeUntil(one.DueMs)
+	if one.Paused {
+		due, in = "-", "-"
+	}
 	return []string{
-		one.Topic, strconv.Itoa(int(one.Partition)), one.Position, output.Timestamp(one.DueMs),
-		p.TimeUntil(one.DueMs), stateOf(&one), output.Cell(one.ID, one.IDBase64),
+		one.Topic, strconv.Itoa(int(one.Partition)), one.Position, due, in, stateOf(&one),
+		output.Cell(one.ID, one.IDBase64),
 		output.Cell(one.Key, one.KeyBase64), strconv.Itoa(int(one.Bytes)), recurs(one.Recurrence),
 	}
 }
+
+// noRun replaces the due time of a paused record.
+const noRun = "no run while it is paused"
 
 // stateOf returns the state that tables show.
 func stateOf(one *httpapi.Schedule) string {
@@ -267,6 +276,10 @@ func printRecord(p *output.Printer, one httpapi.Schedule) error {
 	if one.DueMs < p.Now {
 		due = output.Overdue
 	}
+	due = output.Timestamp(one.DueMs) + ", " + due
+	if one.Paused {
+		due = noRun
+	}
 	if one.ExpireMs != 0 {
 		expires = output.Timestamp(one.ExpireMs)
 	}
@@ -275,7 +288,7 @@ func printRecord(p *output.Printer, one httpapi.Schedule) error {
 		{"partition", strconv.Itoa(int(one.Partition))},
 		{"position", one.Position},
 		{"state", stateOf(&one)},
-		{"due", output.Timestamp(one.DueMs) + ", " + due},
+		{"due", due},
 		{"recurs", recurs(one.Recurrence)},
 		{"expires", expires},
 		{"accepted", output.Timestamp(one.AppendedMs)},
@@ -319,6 +332,9 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 				if err := client.Call(cmd.Context(), "GET", path, nil, &h); err != nil {
 					return err
 				}
+				if h.Pending == 0 && len(h.Offline) > 0 {
+					return h.Offline.Refusal()
+				}
 				defer warnOffline(cmd, h.Offline)
 				defer warnLagging(cmd, h.Lagging)
 				return printHistogram(p, h)
@@ -327,6 +343,9 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 			path := query("/v1/schedules/count", params)
 			if err := client.Call(cmd.Context(), "GET", path, nil, &c); err != nil {
 				return err
+			}
+			if c.Pending == 0 && len(c.Offline) > 0 {
+				return c.Offline.Refusal()
 			}
 			p.Now = client.ServerTime(p.Now)
 			defer warnOffline(cmd, c.Offline)

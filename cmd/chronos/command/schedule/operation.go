@@ -25,6 +25,15 @@ type operation struct {
 	register func(*cobra.Command)
 }
 
+// request is one run of an operation, on the record that args names, or else on the selected ones.
+type request struct {
+	*scheduleCommand
+	cmd            *cobra.Command
+	o              operation
+	args           []string
+	selected, body map[string]any
+}
+
 func (s *scheduleCommand) newCancel() *cobra.Command {
 	return s.newOperation(operation{
 		use: "cancel", short: "Cancel pending records, so that they are never delivered",
@@ -95,13 +104,13 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 				}
 			}
 			selected := sel.params()
-			show := func(p *output.Printer) error { return s.showPreview(cmd, p, o, args, selected, body) }
+			r := &request{s, cmd, o, args, selected, body}
 			if len(selected) == 0 {
 				if err := oneRecord(cmd, args); err != nil {
 					return usage.Errorf("%v; or select records with --topic", err)
 				}
 				if dryRun {
-					return s.dryRun(cmd, show)
+					return r.dryRun()
 				}
 				return s.applyOne(cmd, o, [3]string(args), body)
 			}
@@ -111,13 +120,11 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 			case sel.topic == "":
 				return usage.Errorf("a selection requires --topic")
 			case dryRun:
-				return s.dryRun(cmd, show)
+				return r.dryRun()
 			case sel.id == "" && !yes:
-				if err := s.confirm(cmd, o, show); err != nil {
-					return err
-				}
+				return r.confirm(&sel)
 			}
-			return s.applyBulk(cmd, o, &sel, body)
+			return r.applyBulk(&sel, "")
 		},
 	})
 	if o.register != nil {

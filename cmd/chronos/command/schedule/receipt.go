@@ -57,6 +57,9 @@ func printReceipt(
 	if r.LatestDueMs > a.ServerTime && job == nil {
 		rows[0][1] = output.DueWindow(r.DueMs, r.LatestDueMs, a.ServerTime)
 	}
+	if job != nil && job.Paused {
+		rows[0][1] = noRun
+	}
 	if r.ID != "" {
 		rows = append(rows, []string{"id", output.Visible(&r.ID, nil)})
 	}

@@ -177,6 +177,27 @@ func TestSelectionsAreConfirmed(t *testing.T) {
 	s.Golden("confirmed.txt")
 }
 
+// slowUser answers yes, after something else has happened.
+type slowUser struct{ meanwhile func() }
+
+func (u slowUser) Read(b []byte) (int, error) {
+	u.meanwhile()
+	return copy(b, "y\n"), nil
+}
+
+func TestAConfirmationSparesLaterRecords(t *testing.T) {
+	s := newScheduleTranscript(t)
+	s.Fill()
+	later := s.Schedules.Pending()[0]
+	later.Position.Offset += 1000
+	cmd := newFor(s.Clock, func() bool { return true })
+	cmd.SetIn(slowUser{func() { s.Schedules.Add(later) }})
+	err := s.Run(cmd, "cancel", "--topic", later.Topic)
+	if left := s.Schedules.Pending(); err != nil || left[0].Position != later.Position || left[1].Topic == later.Topic {
+		t.Errorf("%v; these records are left: %+v", err, left)
+	}
+}
+
 // TestScheduleInvalidInput checks that each invalid command line fails with a one-line error and
 // changes nothing.
 func TestScheduleInvalidInput(t *testing.T) {

@@ -174,10 +174,7 @@ func (c *command) newACLDelete() *cobra.Command {
 		}
 		pending := a.countPending(cmd.Context(), rules)
 		if !c.dryRun {
-			if err := s.confirm(cmd, rules, pending); err != nil {
-				return err
-			}
-			if err := a.accounts().DeleteACLs(cmd.Context(), rules); err != nil {
+			if err := s.delete(cmd, a, rules, pending); err != nil {
 				return err
 			}
 		}
@@ -230,13 +227,21 @@ func (s *aclSelection) isStillNeeded(r acl.Rule, stored []acl.Rule) bool {
 	return false
 }
 
-func (s *aclSelection) confirm(cmd *cobra.Command, rules []acl.Rule, pending pendingReport) error {
-	if !s.all || s.yes {
-		return nil
+// delete deletes exactly the rules, and so none that was created during the question.
+func (s *aclSelection) delete(
+	cmd *cobra.Command, a admin, rules []acl.Rule, pending pendingReport,
+) error {
+	change := commonflag.Change[[]acl.Rule]{
+		Preview: func(p *output.Printer) ([]acl.Rule, string, error) {
+			err := p.Result(nil, "%s", deletedACLsText(wouldDelete, rules, pending))
+			return rules, "Delete these ACLs?", err
+		},
+		Apply: func(shown []acl.Rule) error { return a.accounts().DeleteACLs(cmd.Context(), shown) },
 	}
-	return commonflag.Confirm(cmd, func(p *output.Printer) error {
-		return p.Result(nil, "%s", deletedACLsText(wouldDelete, rules, pending))
-	}, "Delete these ACLs?")
+	if !s.all || s.yes {
+		return change.Apply(rules)
+	}
+	return change.Confirm(cmd)
 }
 
 func deletedACLsText(verb string, rules []acl.Rule, pending pendingReport) string {

@@ -1,15 +1,12 @@
 package commonflag
 
 import (
-	"errors"
-	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/prompt"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -74,37 +71,6 @@ func DryRun(flags *pflag.FlagSet, dryRun *bool) {
 // Yes adds -y/--yes to a command that calls Confirm without it.
 func Yes(flags *pflag.FlagSet, yes *bool) {
 	flags.BoolVarP(yes, "yes", "y", false, "do not ask for confirmation")
-}
-
-// Preview prints what a command would change. Its --dry-run and its confirmation call the same one,
-// so a question never has a count of its own.
-type Preview func(*output.Printer) error
-
-// HasTerminal reports whether the command's input is a terminal.
-func HasTerminal(cmd *cobra.Command) bool {
-	in, isFile := cmd.InOrStdin().(*os.File)
-	return isFile && output.IsTerminal(in)
-}
-
-// Confirm is like Ask. Without a terminal, it returns a usage error that asks for --yes.
-func Confirm(cmd *cobra.Command, preview Preview, question string) error {
-	if !HasTerminal(cmd) {
-		return usage.Errorf("there is no terminal to ask for confirmation: add --yes, or review the " +
-			"effect first with --dry-run")
-	}
-	return Ask(cmd, preview, question)
-}
-
-// Ask prints a preview as text on standard error, and returns nil if the user then agrees.
-func Ask(cmd *cobra.Command, preview Preview, question string) error {
-	screen := cmd.ErrOrStderr()
-	if err := preview(&output.Printer{Out: screen, Notices: screen}); err != nil {
-		return err
-	}
-	if !prompt.Confirm(cmd.Context(), cmd.InOrStdin(), screen, question) {
-		return errors.New("nothing was changed: the command was not confirmed")
-	}
-	return nil
 }
 
 // AcceptYes adds -y/--yes to a command that does not ask for confirmation, so that a script can

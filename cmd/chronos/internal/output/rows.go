@@ -29,6 +29,28 @@ func List[T any](p *Printer, all []T, none string, head []string, row func(T) []
 	return Rows(p, all, head, row)
 }
 
+// PartialList is List for items of which some may be missing, unless gap is nil. It fails with gap
+// rather than say that there are none.
+func PartialList[T any](
+	p *Printer, all []T, gap error, none string, head []string, row func(T) []string,
+) error {
+	if gap != nil && len(all) == 0 {
+		return gap
+	}
+	if gap != nil {
+		p.Warn(gap.Error())
+	}
+	return List(p, all, none, head, row)
+}
+
+// AtMost is CountOf for an upper bound, such as a difference of offsets.
+func AtMost(n int64, noun string) string {
+	if n == 0 {
+		return CountOf(n, noun)
+	}
+	return "at most " + CountOf(n, noun)
+}
+
 // OffsetCell formats an optional offset, using a dash for nil.
 func OffsetCell(offset *int64) string {
 	if offset == nil {

@@ -228,8 +228,10 @@ func (c *Client) Group(ctx context.Context, id string, q Query) (ConsumerGroup, 
 	return out, err
 }
 
-// Reset commits new offsets for a consumer group.
-func (c *Client) Reset(ctx context.Context, id string, r queues.Reset) (_ group.Moves, err error) {
+// Reset commits new offsets for a consumer group. review is as in group.Reset.
+func (c *Client) Reset(
+	ctx context.Context, id string, r queues.Reset, review func(*group.Moves) error,
+) (_ group.Moves, err error) {
 	c.wait = changeWait
 	mayRead := func(topic string) bool { return topic == r.Topic || r.May(acl.Read, topic) }
 	switch {
@@ -245,7 +247,7 @@ func (c *Client) Reset(ctx context.Context, id string, r queues.Reset) (_ group.
 	}
 	moves, err := group.Reset{
 		Topic: r.Topic, Partition: r.Partition, Time: r.Time, Offset: (*int64)(r.Offset),
-		DryRun: r.DryRun, MayRead: mayRead,
+		DryRun: r.DryRun, MayRead: mayRead, Review: review,
 	}.Run(ctx, direct{c, r.Topic}, id)
 	return moves, groupError(id, err)
 }

@@ -33,7 +33,7 @@ type TopicSummary struct {
 	Internal          bool   `json:"internal"`
 	Paused            bool   `json:"paused"`
 	Pending           *int64 `json:"pending,omitempty"`
-	Records           *int64 `json:"records,omitempty"`
+	Records           *int64 `json:"records,omitempty"` // an upper bound, from the offsets
 	Bytes             *int64 `json:"bytes,omitempty"`
 	UnderReplicated   int    `json:"under_replicated"`
 	Offline           int    `json:"offline"`
@@ -43,6 +43,7 @@ type TopicSummary struct {
 
 // TopicDetail is a topic with one page of its partitions.
 type TopicDetail struct {
+	ID         [16]byte         `json:"-"`
 	Summary    TopicSummary     `json:"summary"`
 	Partitions []TopicPartition `json:"partitions"`
 	NextCursor string           `json:"next_cursor,omitempty"`
@@ -181,7 +182,7 @@ func detailOf(
 			s.Bytes, s.Tiers = &bytes, tiers
 		}
 	}
-	return TopicDetail{Summary: s, Partitions: partitions}
+	return TopicDetail{ID: t.TopicID, Summary: s, Partitions: partitions}
 }
 
 // CreateTopic creates a topic, and describes it as far as the caller may know it.

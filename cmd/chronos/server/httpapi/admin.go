@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -123,15 +124,6 @@ func listTopics(c *call, a *admin.Client) (any, error) {
 
 func createTopic(c *call, a *admin.Client) (any, error) { return a.CreateTopic(c.ctx, c.newTopic) }
 
-func describeTopic(c *call, a *admin.Client) (any, error) {
-	return paged(c,
-		func(q admin.Query) (admin.TopicDetail, error) { return a.Topic(c.ctx, c.topicInPath(), q) })
-}
-
-func deleteTopic(c *call, a *admin.Client) (any, error) {
-	return a.DeleteTopic(c.ctx, c.topicInPath())
-}
-
 func showConfigs(c *call, a *admin.Client) (any, error) { return a.Configs(c.ctx, c.topicInPath()) }
 
 func changeConfigs(c *call, a *admin.Client) (any, error) {
@@ -208,7 +200,40 @@ func describeGroup(c *call, a *admin.Client) (any, error) {
 
 func resetGroup(c *call, a *admin.Client) (any, error) {
 	c.isAudited = false // OffsetCommit leaves the line to this route.
-	return c.reset(a.Reset, "consumer group reset")
+	return c.reset(func(body *resetBody, r queues.Reset) (ShareMoves, error) {
+		selection := *body
+		selection.Confirmation = Confirmation{}
+		b, err := c.bind(body.Confirmation, "", selection)
+		if err != nil {
+			return ShareMoves{}, err
+		}
+		return a.Reset(c.ctx, c.group(), r,
+			func(plan *ShareMoves) error { return b.bindMoves(plan, r.DryRun) })
+	}, "consumer group reset")
+}
+
+// bindMoves gives the plan of a dry run its token, and that of a confirmed reset its shown offsets.
+func (b *binding) bindMoves(plan *ShareMoves, isDryRun bool) error {
+	var before []any
+	for _, m := range plan.Moves {
+		before = append(before, m.Topic, m.Partition, m.From)
+	}
+	switch from := fingerprint(before...); {
+	case isDryRun:
+		for _, m := range plan.Moves {
+			b.Offsets = append(b.Offsets, batch.Offset(m.To))
+		}
+		b.From = from
+		_, plan.Preview = b.next("")
+	case !b.isConfirmed:
+	case from != b.From || len(b.Offsets) != len(plan.Moves):
+		return stalef("the group's offsets have changed since the preview")
+	default:
+		for i, to := range b.Offsets {
+			plan.Moves[i].To = int64(max(to, 0))
+		}
+	}
+	return nil
 }
 
 func listUsers(c *call, a *admin.Client) (any, error) {

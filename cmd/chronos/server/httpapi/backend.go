@@ -46,6 +46,7 @@ type Schedules interface {
 	ListPending(context.Context, pending.Filter) (pending.Page, error)
 	BrowsePending(context.Context, pending.Filter) (pending.Page, error)
 	MatchPending(context.Context, pending.Filter) (pending.Matches, error)
+	PreviewPending(context.Context, pending.Filter) (pending.Preview, error)
 	PendingTimeline(
 		ctx context.Context, topic string, allows pending.TopicFilter, r pending.TimeRange,
 	) (pending.Timeline, error)

@@ -34,6 +34,7 @@ type BulkResponse struct {
 
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 	NextCursor string       `json:"next_cursor,omitempty"` // continues with the same filter
+	Preview    string       `json:"preview,omitempty"`     // ends a dry run
 
 	// Jobs is absent if there are none, or if JobsUncounted says why their number is unknown.
 	Jobs          *CancelledJobs `json:"jobs,omitempty"`
@@ -43,35 +44,63 @@ type BulkResponse struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
+// cancelBody is the body of a bulk cancellation.
+type cancelBody struct {
+	filterBody
+	Confirmation
+}
+
 // bulkBody is the body of a bulk command. Only a move may have the fields of dueBody.
 type bulkBody struct {
-	filterBody
+	cancelBody
 	dueBody
 }
 
-func cancelMany(c *call) (any, error) { return c.runBulk(pending.Cancel, 0) }
+func cancelMany(c *call) (any, error) { return c.serveBulk(pending.Cancel) }
 
-func moveMany(c *call) (any, error) {
+func moveMany(c *call) (any, error) { return c.serveBulk(pending.Move) }
+
+func (c *call) serveBulk(op pending.Op) (any, error) {
+	f, b, err := c.bindBulk()
+	bulk := &bulkCommand{call: c, op: op, binding: b}
+	if err == nil && op == pending.Move {
+		bulk.due, err = c.bulkDue(&b)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case c.bulk.DryRun:
+		return c.previewBulk(bulk, f)
+	}
+	if err := c.checkPreview(bulk, f); err != nil {
+		return nil, err
+	}
+	return c.runBulk(bulk, f)
+}
+
+// bulkDue returns the target of a move. After a preview, that is the time that it has shown.
+func (c *call) bulkDue(b *binding) (timer.UnixMs, error) {
 	body := c.bulk
 	// A relative duration would resolve to a later time for each page. Later pages would find the
 	// moved records again, and paging would never end.
-	if body.In != nil && body.Cursor != "" {
-		return nil, invalidf(
+	if body.In != nil && body.Cursor != "" && b.Records == nil {
+		return 0, invalidf(
 			"in cannot be used with cursor; pass the due_ms of the first response as due")
 	}
 	due, err := body.due(c.Schedules.ClockState())
-	if err != nil {
-		return nil, err
+	switch {
+	case err != nil || b.Records == nil:
+		return due, err
+	case due == b.Records.Due, body.In != nil && b.In != nil && *body.In == *b.In:
+		return b.Records.Due, nil
+	default:
+		return 0, errOtherRequest("preview")
 	}
-	return c.runBulk(pending.Move, due)
 }
 
-// runBulk applies a command to one page of the records that match c.bulk.
-func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
-	f, err := c.bulk.filter()
-	if err != nil {
-		return nil, err
-	}
+// runBulk applies a command to one page of the records that match a filter.
+func (c *call) runBulk(bulk *bulkCommand, f pending.Filter) (any, error) {
+	op, due := bulk.op, bulk.due
 	cursor, err := pending.ParseMoveCursor(f.Cursor)
 	if err != nil {
 		return nil, err
@@ -100,7 +129,6 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 			return nil, err
 		}
 	}
-	bulk := bulkCommand{call: c, op: op, due: due}
 	jobs, err := bulk.runPage(&f, records, next == "")
 	response := bulk.counts.BulkResponse
 	response.Matched, response.DueMs = response.Matched+len(records), due
@@ -148,9 +176,10 @@ func (c *call) auditBulk(op pending.Op, topic string, matched int, r *BulkRespon
 
 // bulkCommand applies one command to several records.
 type bulkCommand struct {
-	call *call
-	op   pending.Op
-	due  timer.UnixMs
+	call    *call
+	op      pending.Op
+	due     timer.UnixMs
+	binding binding
 	// byID, if set, makes a cancellation reach everything with a record's ID, and not only the record.
 	byID *pending.IDCancellation
 

@@ -69,6 +69,7 @@ func (m *bulkCommand) cancelWithJobs(
 	}
 	var err error
 	if o.IsPrefix {
+		o.Reach = f.Reach
 		err = m.cancelPrefix(*f, o, records)
 	} else {
 		err = m.cancelID(o, records)
@@ -96,6 +97,10 @@ func (m *bulkCommand) cancelWithJobs(
 		defer cancel()
 		_, _ = c.Shares.CancelJobs(ctx, tidying)
 	}
+	if b := &m.binding; o.Reach != nil && jobs.Dropped+jobs.Running > b.Dropped+b.Running {
+		// The count includes jobs that came after the preview, and stay.
+		return &CancelledJobs{Dropped: b.Dropped, Running: b.Running}, nil
+	}
 	return jobs, nil
 }
 
@@ -121,7 +126,7 @@ func (m *bulkCommand) cancelPrefix(
 	if err := m.run(records); err != nil {
 		return err
 	}
-	if _, err := c.Schedules.CancelID(c.ctx, o); err != nil {
+	if _, err := c.Schedules.CancelID(c.ctx, o); err != nil || o.Reach != nil {
 		return err
 	}
 	// A record that has arrived behind the cursor would be listed as pending, but never run. Its ID

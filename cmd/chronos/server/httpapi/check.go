@@ -59,7 +59,7 @@ func onListedGroups(c *call) error {
 // and responses reveal records.
 var changesRecords = []acl.Operation{acl.Write, acl.Read}
 
-func onBulkCancel(c *call) error { return c.checkBulk(&c.bulk.filterBody) }
+func onBulkCancel(c *call) error { return c.checkBulk(&c.bulk.cancelBody) }
 
 func onBulkMove(c *call) error { return c.checkBulk(&c.bulk) }
 

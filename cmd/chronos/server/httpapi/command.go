@@ -86,13 +86,15 @@ func (c *call) deliversNow(op pending.Op, due timer.UnixMs) bool {
 	return op == pending.Now || op == pending.Move && due <= c.now()
 }
 
+const usedRunWarning = "this uses up the next run of a recurring record; for an extra run, use " +
+	"chronos schedule trigger or POST /v1/schedules/trigger"
+
 // usedRunWarnings returns the warnings for records that a command delivers now.
 func usedRunWarnings(records ...pending.Record) []string {
 	if !slices.ContainsFunc(records, func(r pending.Record) bool { return r.Recurs() }) {
 		return nil
 	}
-	return []string{"this uses up the next run of a recurring record; for an extra run, use " +
-		"chronos schedule trigger or POST /v1/schedules/trigger"}
+	return []string{usedRunWarning}
 }
 
 // admitEarlierRuns treats each run that a move to due brings forward like an extra run: it is

@@ -22,8 +22,8 @@ type PartitionCount struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Pending   int64  `json:"pending"`
-	// NextDue and NextDueMs are the earliest due time among the records that are not already being
-	// delivered.
+	// NextDue and NextDueMs are the earliest due time among the records that are neither paused nor
+	// already being delivered.
 	NextDue   string       `json:"next_due,omitempty"`
 	NextDueMs timer.UnixMs `json:"next_due_ms,omitempty"`
 	Paused    bool         `json:"paused"`
@@ -70,7 +70,7 @@ func countSchedules(c *call) (any, error) {
 		one := PartitionCount{
 			Topic: p.Topic, Partition: p.Partition, Pending: p.Pending, Paused: p.Paused,
 		}
-		if p.Pending > 0 {
+		if p.Pending > 0 && p.NextDue != 0 {
 			one.NextDue, one.NextDueMs = FormatTimestamp(p.NextDue), p.NextDue
 		}
 		response.Partitions = append(response.Partitions, one)

@@ -29,11 +29,15 @@ func (b filterBody) restrictions() []string {
 	return fields
 }
 
+func (b *cancelBody) restrictions() []string {
+	return append(b.filterBody.restrictions(), "dry_run", "preview")
+}
+
 func (b *resetBody) restrictions() []string {
 	if b.DryRun {
 		return nil
 	}
-	return []string{"topic", "partition", "dry_run"}
+	return []string{"topic", "partition", "dry_run", "preview"}
 }
 
 func (b *JobFilter) restrictions() []string {
@@ -48,7 +52,7 @@ func (b *JobFilter) restrictions() []string {
 }
 
 func (s *JobSelection) restrictions() []string {
-	return append(s.JobFilter.restrictions(), "state", "dry_run")
+	return append(s.JobFilter.restrictions(), "state", "dry_run", "preview")
 }
 
 func (b *Redrive) restrictions() []string {
@@ -56,7 +60,7 @@ func (b *Redrive) restrictions() []string {
 	if b.DryRun {
 		return fields
 	}
-	return append(fields, "limit", "until", "dry_run")
+	return append(fields, "limit", "until", "dry_run", "preview")
 }
 
 // checkNulls rejects an ambiguous null in text, which has been decoded into body.

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"slices"
 
 	"go.uber.org/zap"
@@ -17,8 +18,8 @@ type JobSelection struct {
 	JobFilter
 	// All is required without a filter, so that a forgotten filter does not empty a queue.
 	All    bool   `json:"all,omitempty"`
-	DryRun bool   `json:"dry_run,omitempty"`
 	Cursor string `json:"cursor,omitempty"`
+	Confirmation
 }
 
 // JobsChanged is the response to a JobSelection. See shares.BulkResult.
@@ -28,6 +29,7 @@ type JobsChanged struct {
 	Running    int    `json:"running"`
 	Redriven   int    `json:"redriven,omitempty"`    // the dead jobs among Changed, in a retry
 	NextCursor string `json:"next_cursor,omitempty"` // absent after the last step
+	Preview    string `json:"preview,omitempty"`     // ends a dry run
 
 	LeftOut LeftOut `json:"left_out,omitzero"`
 	// Note says why dead jobs are left out, or why a request by ID has matched nothing.
@@ -42,7 +44,7 @@ type LeftOut struct {
 }
 
 func (s *JobSelection) bulk(drops bool) (b jobs.Bulk, err error) {
-	b.Drops, b.DryRun, b.Cursor = drops, s.DryRun, s.Cursor
+	b.Drops, b.DryRun = drops, s.DryRun
 	b.Filter, err = s.filter()
 	if err != nil {
 		return b, err
@@ -108,6 +110,10 @@ func (c *call) changeJobs(message string, drops bool) (any, error) {
 	b.Redrive = jobs.Redrive{
 		May: c.mayUseTopic, Charge: c.chargeProduced, OwnTopicsOnly: c.authorizer().Mode() != authz.Off,
 	}
+	bound, err := c.bindJobs(&body, &b)
+	if err != nil {
+		return nil, c.refusalOf(err)
+	}
 	r, err := c.Shares.ChangeJobs(c.ctx, c.group(), b)
 	if !b.DryRun && r.Changed+r.Running > 0 {
 		c.audit(message, zap.String("group", c.group()), zap.String("topic", b.Topic),
@@ -122,8 +128,45 @@ func (c *call) changeJobs(message string, drops bool) (any, error) {
 			r.LeftOut[ledger.JobAcquired], r.LeftOut[ledger.JobBlocked], r.LeftOut[ledger.JobDead],
 		},
 	}
+	if b.DryRun {
+		bound.Matched += int64(r.Matched)
+		bound.Jobs.Add(r.Reach)
+		a.NextCursor, a.Preview = bound.next(r.Next)
+	}
 	if r.Matched == 0 && r.Next == "" && a.Note == "" {
 		a.Note = c.noteOnJob(b.ScheduleID, b.Topic)
 	}
 	return a, nil
+}
+
+// bindJobs gives a step its cursor, and keeps a confirmed one to the jobs of its preview. If the
+// token only covers them coarsely, the first step checks that no more jobs have come to match.
+func (c *call) bindJobs(body *JobSelection, step *jobs.Bulk) (binding, error) {
+	b, err := c.bind(body.Confirmation, body.Cursor, []any{body.JobFilter, step.States})
+	step.Cursor = b.cursor
+	if err != nil || !b.isConfirmed {
+		return b, err
+	}
+	step.Reach = &b.Jobs
+	if !b.Jobs.IsCoarse || b.cursor != "" {
+		return b, nil
+	}
+	matched, err := c.countJobs(*step)
+	if err != nil || matched <= b.Matched {
+		return b, err
+	}
+	step.Reach = nil
+	matched, err = c.countJobs(*step)
+	return b, cmp.Or(err, b.staleCount("job", matched))
+}
+
+// countJobs runs all steps of a dry run. The request's timeout bounds them.
+func (c *call) countJobs(step jobs.Bulk) (matched int64, _ error) {
+	for step.DryRun, step.Counted = true, nil; ; {
+		r, err := c.Shares.ChangeJobs(c.ctx, c.group(), step)
+		matched, step.Cursor = matched+int64(r.Matched), r.Next
+		if err != nil || r.Next == "" {
+			return matched, err
+		}
+	}
 }

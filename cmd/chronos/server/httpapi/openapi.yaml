@@ -485,6 +485,8 @@ paths:
       x-permission: Write and Read on the topic
       summary: Deliver an extra run of one recurring record
       description: The record's timetable and count do not change, and it may be paused. The run counts toward the caller's quota.
+      parameters:
+        - { $ref: "#/components/parameters/idempotencyKey" }
       responses:
         "200": { $ref: "#/components/responses/Order" }
         default: { $ref: "#/components/responses/Problem" }
@@ -496,6 +498,8 @@ paths:
       x-permission: Write and Read on the topic
       summary: Deliver an extra run of one recurring record, by its schedule ID
       description: The record's timetable and count do not change, and it may be paused. The run counts toward the caller's quota.
+      parameters:
+        - { $ref: "#/components/parameters/idempotencyKey" }
       requestBody:
         required: true
         content:
@@ -536,6 +540,7 @@ paths:
       summary: Change the due time of a topic's matching pending records, one page at a time
       description: >-
         If the first request uses `in`, pass the `due_ms` of its response as `due` for later pages.
+        That is not needed in a dry run, or with its `preview`, which fixes the time.
         With `id`, the status is 409 if the record is refused, or is to be postponed and is no longer pending.
         A run of a recurring record that is brought forward counts toward the caller's quota.
       requestBody:
@@ -601,6 +606,10 @@ paths:
       x-permission: Describe on the topic; bytes needs Describe on the cluster
       summary: Show a topic and its partitions
       parameters:
+        - name: queues
+          in: query
+          description: Adds the topic's queues and the preview of its deletion, which asks all brokers
+          schema: { type: boolean, default: false }
         - { $ref: "#/components/parameters/limit" }
         - { $ref: "#/components/parameters/cursor" }
       responses:
@@ -615,6 +624,14 @@ paths:
       tags: [topics]
       x-permission: Delete on the topic or on the cluster
       summary: Delete a topic with its records, including the pending ones
+      parameters:
+        - name: preview
+          in: query
+          description: >-
+            The token from the topic with its queues; needs Describe on the topic. The deletion fails with
+            stale-preview if the topic is a new one or has a new queue, or has records, pending records or
+            unfinished jobs where it had none. Otherwise it also deletes what has arrived since
+          schema: { type: string, minLength: 1 }
       responses:
         "200":
           description: The topic is deleted
@@ -653,7 +670,7 @@ paths:
             example: { set: { retention.ms: "86400000", cleanup.policy: null } }
       responses:
         "200":
-          description: The configs after the change, which is durable
+          description: The configs after the change, which is durable unless this was a dry run
           content:
             application/json:
               schema: { $ref: "#/components/schemas/TopicConfigs" }
@@ -2057,7 +2074,7 @@ paths:
       summary: Reset the committed offsets of a consumer group
       description: >-
         While the group has members, only a dry run works. If the request names a topic, a missing group
-        is created.
+        is created. With `preview`, it commits the offsets of the dry run, unless the group has moved since.
       requestBody:
         required: true
         content:
@@ -2606,7 +2623,7 @@ components:
         internal: { type: boolean }
         paused: { type: boolean, description: Scheduled deliveries are paused in some partition }
         pending: { type: integer, format: int64 }
-        records: { type: integer, format: int64, description: "The sum of end minus start, which includes markers and compacted offsets" }
+        records: { type: integer, format: int64, description: "An upper bound: the sum of end minus start, which includes markers and compacted offsets" }
         bytes: { type: integer, format: int64, description: "Disk use on the leaders, including pending records" }
         under_replicated: { type: integer, format: int64, description: Partitions with a leader and a replica out of sync }
         offline: { type: integer, format: int64, description: Partitions without a leader }
@@ -2641,6 +2658,21 @@ components:
         partitions: { type: array, items: { $ref: "#/components/schemas/TopicPartition" } }
         next_cursor: { type: string, description: Absent on the last page }
         unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+        queues:
+          type: array
+          description: On request, the share groups that use the topic and that the caller may describe
+          items: { $ref: "#/components/schemas/TopicQueue" }
+        queues_partial: { type: boolean, description: "A broker has not responded, so queues may be missing" }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
+    TopicQueue:
+      type: object
+      properties:
+        group: { type: string }
+        group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
+        jobs:
+          description: The unfinished jobs in this topic, and all dead jobs of the group; absent if unknown
+          $ref: "#/components/schemas/JobCounts"
+        dead_letters: { type: boolean, description: The topic holds the group's dead jobs }
     TopicPartition:
       type: object
       description: The optional fields are absent unless the leader has responded
@@ -2674,6 +2706,12 @@ components:
       required: [configs]
       properties:
         configs: { type: array, items: { $ref: "#/components/schemas/TopicConfig" } }
+        deletes:
+          type: object
+          description: In the dry run of a shorter retention, what the topic may then delete at once
+          properties:
+            records_max: { type: integer, format: int64, description: An upper bound; absent if unknown }
+            before_ms: { type: integer, format: int64, description: The records are older than this; absent for a lower limit of bytes }
     TopicConfig:
       type: object
       required: [name, value, is_default, read_only]
@@ -2693,6 +2731,7 @@ components:
           description: The new values by name; null restores the default
           minProperties: 1
           additionalProperties: { type: [string, "null"] }
+        dry_run: { type: boolean, description: "Only validate the change, and return the current configs" }
     RecordPage:
       type: object
       required: [records, next_cursor, at_end]
@@ -2918,7 +2957,7 @@ components:
           x-extensible-enum: [pending, delivering]
           description: A record that is being delivered can no longer be cancelled or moved
         due: { type: string, description: "RFC 3339 in UTC; absent beyond the year 9999" }
-        due_ms: { type: integer, format: int64 }
+        due_ms: { type: integer, format: int64, description: "For a paused record, the time of the run that it skips next" }
         appended_ms: { type: integer, format: int64, description: When the server accepted the record }
         created_ms: { type: integer, format: int64, description: The producer's timestamp }
         expire_ms: { type: integer, format: int64, description: The record is dropped if not delivered by this time }
@@ -3091,7 +3130,7 @@ components:
               next_due_ms:
                 type: integer
                 format: int64
-                description: The earliest due time among the records that are not already being delivered
+                description: The earliest due time among the records that are neither paused nor being delivered
               paused: { type: boolean }
         more: { type: boolean, description: The list of partitions is truncated }
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
@@ -3107,7 +3146,7 @@ components:
         before: { type: integer, format: int64, description: Records that are due before from_ms }
         after: { type: integer, format: int64, description: Records that are due after the last bucket }
         estimated: { type: boolean, description: Some of the numbers other than pending are estimates }
-        first_due_ms: { type: integer, format: int64, description: "The earliest due time, also outside of the range" }
+        first_due_ms: { type: integer, format: int64, description: "The earliest due time of a record that is not paused, also outside of the range" }
         last_due_ms: { type: integer, format: int64, description: "The latest due time, also outside of the range" }
         series:
           type: array
@@ -3189,6 +3228,8 @@ components:
         recurring: { type: boolean, description: "With true, only recurring records. The value false is refused" }
         limit: { type: integer, format: int64, minimum: 1, maximum: 1000, description: The default is 100 }
         cursor: { type: string }
+        dry_run: { type: boolean, description: "Only count the records, without regard to limit" }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
     MoveMany:
       type: object
       additionalProperties: false
@@ -3210,6 +3251,15 @@ components:
         cursor: { type: string }
         due: { $ref: "#/components/schemas/Moment" }
         in: { $ref: "#/components/schemas/Duration" }
+        dry_run: { type: boolean, description: "Only count the records, without regard to limit" }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
+    PreviewToken:
+      type: string
+      minLength: 1
+      description: >-
+        The last response of a dry run has this token. Pass it with each step of the same request, which
+        then reaches only what the dry run has counted, or changes nothing and fails with stale-preview.
+        It is absent if it would exceed 28 KiB, which takes thousands of partitions
     Order:
       type: object
       required: [done]
@@ -3256,6 +3306,7 @@ components:
         due_ms: { type: integer, format: int64, description: The target due time of a move }
         warnings: { type: array, items: { type: string }, description: Says that a delivery now uses up the run of a recurring record }
         next_cursor: { type: string, description: Continues with the same filter; absent on the last page }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
         jobs:
           description: The jobs that a cancellation by schedule ID has reached; absent if there are none, or with jobs_uncounted
           $ref: "#/components/schemas/CancelledJobs"
@@ -3845,7 +3896,7 @@ components:
             properties:
               topic: { type: string }
               pending: { type: integer, format: int64 }
-              next_due_ms: { type: integer, format: int64, description: Absent if no record waits }
+              next_due_ms: { type: integer, format: int64, description: "Absent if no record waits, apart from paused ones" }
               paused: { type: boolean }
         health:
           type: object
@@ -4223,10 +4274,12 @@ components:
         to_offset: { type: integer, format: int64, minimum: 0, description: Clamped to the range of the log }
         to_time: { $ref: "#/components/schemas/Moment" }
         dry_run: { type: boolean, description: Change nothing }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
     ShareMoves:
       type: object
       required: [moves]
       properties:
+        preview: { $ref: "#/components/schemas/PreviewToken" }
         warnings: { type: array, items: { type: string }, description: "What the reset leaves out, revives or would be refused for" }
         moves:
           type: array
@@ -4256,6 +4309,7 @@ components:
         failure: { type: string, minLength: 1, description: "Filter by a part of the reason of its last failure, in any letter case" }
         all: { type: boolean, description: Must be true if there is no filter }
         dry_run: { type: boolean, description: Only count the jobs }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
         cursor: { type: [string, "null"], description: The next_cursor of the previous response; requires the same filter }
     JobsChanged:
       type: object
@@ -4265,6 +4319,7 @@ components:
         changed: { type: integer, format: int64, description: The jobs that were made ready or dropped; 0 in a dry run }
         running: { type: integer, format: int64, description: "The selected jobs that workers hold, which are not retried" }
         next_cursor: { type: string, description: Absent after the last step }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
         redriven: { type: integer, format: int64, description: The dead jobs among those that a retry by ID has changed }
         left_out:
           type: object
@@ -4338,6 +4393,7 @@ components:
           items: { type: integer, format: int64, minimum: 0 }
           description: The offset at which to stop in each partition of the dead-letter topic; defaults to the current end
         dry_run: { type: boolean, description: "Only count the remaining offsets or, with a filter, the selected dead letters" }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
         all_groups: { type: boolean, description: Deliver the records to every share group of their topic }
         topic: { type: string, minLength: 1, description: Filter by the topic of the original record }
         partition: { type: integer, format: int64, minimum: 0, description: Filter by its partition; requires topic }
@@ -4378,6 +4434,7 @@ components:
             `all_groups`, or if `all_groups` may give a cancelled job that a reset has revived to other groups
         left: { type: integer, format: int64, description: "Offsets that remain to be processed, without the jobs counted as `unreachable`" }
         until: { type: array, items: { type: integer, format: int64 }, description: Pass this value in the next request }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
         matched: { type: integer, format: int64, description: The dead letters that this step of a dry run with a filter has selected }
         next_cursor: { type: string, description: Present if there is a filter and left is above 0 }
         note: { $ref: "#/components/schemas/Note" }
@@ -4746,9 +4803,11 @@ components:
             - urn:chronosdb:problem:lock-lost
             - urn:chronosdb:problem:invalid-receipt
             - urn:chronosdb:problem:foreign-receipt
+            - urn:chronosdb:problem:stale-preview
         title: { type: string }
         status: { type: integer, format: int64 }
         detail: { type: string, description: Human-readable cause and remedy }
+        matched: { type: integer, format: int64, description: The new count of a selection whose preview is stale }
         progress:
           description: The work that a bulk request completed before it failed; the cursor repeats the failed page
           $ref: "#/components/schemas/Many"

@@ -32,6 +32,8 @@ type Problem struct {
 	Progress *BulkResponse `json:"progress,omitempty"`
 	// Redriven is the work that a redrive completed before it failed.
 	Redriven *Redriven `json:"redriven,omitempty"`
+	// Matched is the new count of a selection whose preview is stale.
+	Matched *int64 `json:"matched,omitempty"`
 	// Receipts says which records of a produce request are stored, and which have failed.
 	Receipts []Receipt `json:"receipts,omitempty"`
 	// Conflicts are the existing settings that keep a queue from being created.
@@ -71,6 +73,7 @@ var (
 	kindUnknownGroup = problemKind{"unknown-group", "No such group", http.StatusNotFound}
 	kindHasMembers   = problemKind{"has-members", "The group has members", http.StatusConflict}
 	kindRefused      = problemKind{"refused", "Conflict with the current state", http.StatusConflict}
+	kindStale        = problemKind{"stale-preview", "The preview is stale", http.StatusConflict}
 
 	kindUnknownJob = problemKind{"unknown-job", "No such job", http.StatusNotFound}
 	kindJobState   = problemKind{"job-state", "The job cannot be changed now", http.StatusConflict}
@@ -106,7 +109,7 @@ var (
 		kindUnknownJob, kindJobState, kindUnknownRecord, kindUnknownUser,
 		kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
 		kindUnknownBroker, kindCutGone, kindDiverged,
-		kindLockLost, kindInvalidReceipt, kindForeignReceipt,
+		kindLockLost, kindInvalidReceipt, kindForeignReceipt, kindStale,
 	}
 )
 
@@ -140,7 +143,9 @@ func problemOf(err error) *Problem {
 		return problemf(kindInvalid, "%v", err)
 	case errors.Is(err, ingest.ErrTooLarge):
 		return problemf(kindTooLarge, "%v", err)
-	case errors.Is(err, ingest.ErrRefused):
+	case errors.Is(err, pending.ErrStale):
+		return problemf(kindStale, "%v", err)
+	case errors.Is(err, ingest.ErrRefused), errors.Is(err, pending.ErrNoPreview):
 		return problemf(kindRefused, "%v", err)
 	case errors.Is(err, ingest.ErrUnavailable), errors.Is(err, partition.ErrSiblingOffline):
 		return problemf(kindUnavailable, "%v", err)

@@ -153,6 +153,10 @@ func executing(op pending.Op) func(*call, recordRef) (CommandResponse, error) {
 // trigger produces an extra run, which counts toward the caller's quota. A paused topic refuses
 // it, because a cancellation by schedule ID would not reach the run while it waits.
 func (c *call) trigger(at recordRef) (response CommandResponse, _ error) {
+	key, err := ingest.RequestKey(c.request.Header.Values("Idempotency-Key"))
+	if err != nil {
+		return response, err
+	}
 	job, err := c.Schedules.GetPending(at.topic, at.partition, at.position)
 	switch {
 	case errors.Is(err, pending.ErrNotPending):
@@ -165,7 +169,7 @@ func (c *call) trigger(at recordRef) (response CommandResponse, _ error) {
 		return CommandResponse{Reason: reasonTopicPaused}, nil
 	}
 	c.chargeProduced(int(job.Bytes))
-	request := ingest.ExtraRun(&job, c.idempotencyKey)
+	request := ingest.ExtraRun(&job, cmp.Or(c.idempotencyKey, key))
 	request.Sender = staging.Owner{Principal: c.caller.Principal, ClientID: quotaClientID}
 	result, err := c.Records.Produce(c.ctx, request)
 	if err != nil {

@@ -170,11 +170,11 @@ var routes = []route{
 		check: onNewTopic, handle: viaAdmin(createTopic),
 	},
 	{
-		method: "GET", path: topicPath, query: pageQuery,
+		method: "GET", path: topicPath, query: []string{"queues", "limit", "cursor"},
 		check: onTopic(acl.Describe), handle: viaAdmin(describeTopic),
 	},
 	{
-		method: "DELETE", path: topicPath, mutates: true,
+		method: "DELETE", path: topicPath, query: []string{"preview"}, mutates: true,
 		check: onDeletedTopic, handle: viaAdmin(deleteTopic),
 	},
 	{

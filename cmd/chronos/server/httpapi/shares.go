@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"net/url"
@@ -305,7 +304,7 @@ type resetBody struct {
 	To        *string       `json:"to"`
 	ToOffset  *batch.Offset `json:"to_offset"`
 	ToTime    *timestamp    `json:"to_time"`
-	DryRun    bool          `json:"dry_run"`
+	Confirmation
 }
 
 func (b *resetBody) reset() (queues.Reset, error) {
@@ -349,10 +348,13 @@ func (b *resetBody) reset() (queues.Reset, error) {
 type ShareMoves = group.Moves
 
 func resetShare(c *call) (any, error) {
-	return c.reset(func(ctx context.Context, id string, r queues.Reset) (ShareMoves, error) {
-		a := ShareMoves{Moves: []group.Move{}}
+	return c.reset(func(body *resetBody, r queues.Reset) (ShareMoves, error) {
+		a, id := ShareMoves{Moves: []group.Move{}}, c.group()
+		if body.Preview != nil {
+			return a, invalidf("preview is only for the reset of a consumer group; leave it out")
+		}
 		r.OnHTTPWorkers = func(workers int) { a.Warnings = group.HTTPWorkerWarnings(id, workers) }
-		moves, err := c.Shares.Reset(ctx, id, r)
+		moves, err := c.Shares.Reset(c.ctx, id, r)
 		for _, m := range moves {
 			a.Moves = append(a.Moves, group.Move{
 				Topic: m.Topic, Partition: m.Index, From: ifKnown(int64(m.From)), To: int64(m.To),
@@ -364,7 +366,7 @@ func resetShare(c *call) (any, error) {
 
 // reset serves the reset of a share group or a consumer group.
 func (c *call) reset(
-	apply func(context.Context, string, queues.Reset) (ShareMoves, error), message string,
+	apply func(*resetBody, queues.Reset) (ShareMoves, error), message string,
 ) (any, error) {
 	var body resetBody
 	if err := readBody(c.request, &body); err != nil {
@@ -375,7 +377,7 @@ func (c *call) reset(
 		return nil, err
 	}
 	r.May, r.Principal = c.mayUseTopic, c.caller.Principal
-	a, err := apply(c.ctx, c.group(), r)
+	a, err := apply(&body, r)
 	if err != nil {
 		return nil, c.refusalOf(err)
 	}
@@ -391,7 +393,6 @@ func (c *call) reset(
 type Redrive struct {
 	Limit     *int           `json:"limit,omitempty"`
 	Until     []batch.Offset `json:"until,omitempty"`
-	DryRun    bool           `json:"dry_run,omitempty"`
 	AllGroups bool           `json:"all_groups,omitempty"`
 
 	JobFilter
@@ -399,16 +400,18 @@ type Redrive struct {
 	DeadTo            *Timestamp `json:"dead_to,omitempty"`
 	Cursor            string     `json:"cursor,omitempty"`
 	ResendUnconfirmed bool       `json:"resend_unconfirmed,omitempty"`
+	Confirmation
 }
 
 // Redriven is the response to a Redrive. See shares.Redriven.
 type Redriven struct {
-	Topic  string         `json:"topic"`
-	Sent   int64          `json:"sent"`
-	Others int64          `json:"others"`
-	Lost   int64          `json:"lost"`
-	Left   int64          `json:"left"`
-	Until  []batch.Offset `json:"until"`
+	Topic   string         `json:"topic"`
+	Sent    int64          `json:"sent"`
+	Others  int64          `json:"others"`
+	Lost    int64          `json:"lost"`
+	Left    int64          `json:"left"`
+	Until   []batch.Offset `json:"until"`
+	Preview string         `json:"preview,omitempty"` // ends a dry run, and stands for Until
 
 	Unreachable int64 `json:"unreachable,omitempty"` // Note has the cause
 
@@ -467,12 +470,33 @@ func (b *Redrive) options() (o jobs.Redrive, err error) {
 	return o, nil
 }
 
+// bindRedrive returns the options of a step. Dead letters never change, so the ends of their
+// partitions are all that a token needs.
+func (c *call) bindRedrive(body *Redrive) (o jobs.Redrive, b binding, err error) {
+	selection := *body
+	selection.Limit, selection.Until, selection.Cursor = nil, nil, ""
+	selection.Confirmation = Confirmation{}
+	o, err = body.options()
+	if err == nil {
+		b, err = c.bind(body.Confirmation, body.Cursor, selection)
+	}
+	o.Cursor = b.cursor
+	switch {
+	case err != nil, b.Offsets == nil && !b.isConfirmed:
+	case o.Until != nil && !slices.Equal(o.Until, b.Offsets):
+		err = invalidf("until differs from that of the dry run; leave it out")
+	default:
+		o.Until = append([]batch.Offset{}, b.Offsets...) // nil would mean the current ends.
+	}
+	return o, b, err
+}
+
 func redriveShare(c *call) (any, error) {
 	var body Redrive
 	if err := readBody(c.request, &body); err != nil {
 		return nil, err
 	}
-	options, err := body.options()
+	options, bound, err := c.bindRedrive(&body)
 	if err != nil {
 		return nil, err
 	}
@@ -503,6 +527,10 @@ func redriveShare(c *call) (any, error) {
 		if body.DryRun && c.seesTopic(acl.Describe, topic) {
 			a.Targets = append(a.Targets, topic)
 		}
+	}
+	if body.DryRun && err == nil {
+		bound.Offsets = r.Until
+		a.NextCursor, a.Preview = bound.next(r.Next)
 	}
 	if body.DryRun && !options.IsEmpty() {
 		a.Matched = &r.Matched

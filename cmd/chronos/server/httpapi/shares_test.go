@@ -134,9 +134,9 @@ func TestRedriveReportsProgressAndResumes(t *testing.T) {
 		t.Errorf("unexpected response after a partial redrive: %s", text)
 	}
 	for _, step := range []struct{ body, want string }{
-		{`{"limit":3}`, "{dlq.mails 2 1 0 6 [10] 0 <nil>  []  }"},
-		{`{"until":[7]}`, "{dlq.mails 2 0 1 0 [7] 0 <nil>  []  }"},
-		{`{"until":[7]}`, "{dlq.mails 0 0 0 0 [7] 0 <nil>  []  }"},
+		{`{"limit":3}`, "{dlq.mails 2 1 0 6 [10]  0 <nil>  []  }"},
+		{`{"until":[7]}`, "{dlq.mails 2 0 1 0 [7]  0 <nil>  []  }"},
+		{`{"until":[7]}`, "{dlq.mails 0 0 0 0 [7]  0 <nil>  []  }"},
 	} {
 		var r httpapi.Redriven
 		x.mustSucceed("POST", "/v1/shares/idle/redrive", step.body, &r)

@@ -50,7 +50,7 @@ var recordFields = []string{
 
 // Decode returns the records of a request, given its body and its Idempotency-Key headers.
 func Decode(body []byte, idempotencyKeys []string) ([]Record, error) {
-	key, err := requestKey(idempotencyKeys)
+	key, err := RequestKey(idempotencyKeys)
 	if err != nil {
 		return nil, err
 	}
@@ -92,8 +92,8 @@ func Decode(body []byte, idempotencyKeys []string) ([]Record, error) {
 	return records, err
 }
 
-// requestKey returns the value of the Idempotency-Key header, which may be in quotes.
-func requestKey(values []string) (string, error) {
+// RequestKey returns the value of the Idempotency-Key header, which may be in quotes.
+func RequestKey(values []string) (string, error) {
 	if len(values) == 0 {
 		return "", nil
 	}

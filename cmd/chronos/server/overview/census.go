@@ -118,7 +118,7 @@ func firstDue(schedules []*timer.Schedule) (first timer.UnixMs) {
 			break
 		}
 		// A failed index takes its partition offline, which a health condition reports.
-		if due, ok, err := one.schedule.FirstDue(); err == nil && ok {
+		if due, err := one.schedule.FirstRun(); err == nil {
 			first = earlier(first, due)
 		}
 	}

@@ -32,6 +32,8 @@ type Reset struct {
 	// MayRead, unless it is nil, checks each topic. OffsetCommit does that too, but it would still
 	// commit the offsets of the other topics.
 	MayRead func(topic string) bool
+	// Review, unless it is nil, may change or refuse the plan.
+	Review func(*Moves) error
 }
 
 // Move is one partition's old and new offset.
@@ -46,6 +48,7 @@ type Move struct {
 type Moves struct {
 	Moves    []Move   `json:"moves"`
 	Warnings []string `json:"warnings,omitempty"`
+	Preview  string   `json:"preview,omitempty"` // the token of a dry run over HTTP
 }
 
 // Run commits new offsets for a group that has no members. A dry run also works while it has some.
@@ -70,6 +73,9 @@ func (r Reset) Run(ctx context.Context, c service.Cluster, id string) (Moves, er
 		return Moves{}, err
 	}
 	plan, err := r.plan(g, topics)
+	if err == nil && r.Review != nil {
+		err = r.Review(&plan)
+	}
 	if err != nil || r.DryRun {
 		return plan, err
 	}

@@ -167,6 +167,25 @@ func (s *Schedules) MatchPending(ctx context.Context, f pending.Filter) (pending
 	return pending.Matches{Matched: int64(len(records)), Next: next, Gaps: s.Gaps}, err
 }
 
+// PreviewPending implements httpapi.Schedules. It counts everything in one page.
+func (s *Schedules) PreviewPending(ctx context.Context, f pending.Filter) (pending.Preview, error) {
+	f.Limit = math.MaxInt
+	records, _, err := s.list(ctx, f)
+	p := pending.Preview{Reach: new(*f.Reach), Gaps: pending.Gaps{Offline: s.Offline}}
+	p.Reach.IsComplete, p.Reach.Partitions = true, map[int32]pending.Counted{}
+	for _, r := range records {
+		one, due := pending.Outlook{Matched: 1}, f.Reach.Due
+		if reason := r.WhyNotDue(due, clock.ToMs(s.clock.Now())); due != 0 && reason != "" {
+			one.Refused, one.Reason = 1, reason
+		}
+		one.MovesRuns = due != 0 && one.Refused == 0 && r.Recurs()
+		p.Add(one)
+		end := max(p.Reach.Partitions[r.Partition].End.Offset, r.Position.Offset+1)
+		p.Reach.Partitions[r.Partition] = pending.Counted{End: entry.Position{Offset: end}}
+	}
+	return p, err
+}
+
 // PendingTimeline implements httpapi.Schedules. All topics share one series.
 func (s *Schedules) PendingTimeline(
 	ctx context.Context, topic string, allows pending.TopicFilter, r pending.TimeRange,
@@ -196,7 +215,9 @@ func selects(topic string, allows pending.TopicFilter, name string) bool {
 }
 
 func matches(f pending.Filter, r pending.Record) bool {
-	return selects(f.Topic, f.Allows, r.Topic) &&
+	isLater := f.Reach != nil && f.Reach.IsComplete &&
+		r.Position.Offset >= f.Reach.Partitions[r.Partition].End.Offset
+	return selects(f.Topic, f.Allows, r.Topic) && !isLater &&
 		(f.Partition < 0 || r.Partition == f.Partition) &&
 		(f.Key == nil || r.Key != nil && bytes.Equal(r.Key, f.Key)) &&
 		(f.ID == "" || r.ID == f.ID) &&
@@ -268,7 +289,7 @@ func (s *Schedules) CountAllowedPending(
 	}
 	for _, r := range s.sortedLocked() {
 		if c := counts[r.Topic]; c != nil {
-			if c.Pending == 0 {
+			if c.NextDue == 0 && !r.Paused {
 				c.NextDue = r.Due
 			}
 			c.Pending++
