@@ -45,7 +45,10 @@ const readSQL = `SELECT seq, (extract(epoch FROM created) * 1e6)::bigint,
 FROM chronos_outbox WHERE queue = $1 AND error IS NULL
 WINDOW earlier AS (ORDER BY seq ROWS UNBOUNDED PRECEDING) ORDER BY seq LIMIT $2`
 
-const deleteSQL = `DELETE FROM chronos_outbox WHERE queue = $1 AND seq = ANY ($2::bigint[])`
+// deleteSQL takes descending numbers. Without their range, a planner that believes the queue to be
+// short would filter all its rows.
+const deleteSQL = `DELETE FROM chronos_outbox WHERE queue = $1 AND seq = ANY ($2::bigint[])
+  AND seq BETWEEN ($2::bigint[])[cardinality($2::bigint[])] AND ($2::bigint[])[1]`
 
 // overtakeSQL keeps an operator from retrying a refused row after a later one with its ID.
 const overtakeSQL = `UPDATE chronos_outbox SET overtaken = true
