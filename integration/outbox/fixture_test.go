@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/postgres"
 )
@@ -34,7 +35,7 @@ func TestMain(m *testing.M) {
 			_ = os.Unsetenv(name) // The name is valid.
 		}
 	}
-	harness.Main(m)
+	harness.Main(m, appclients.Remove)
 }
 
 // shop is a database with the outbox, and the servers of its queues. The application and the forwarder
