@@ -198,7 +198,7 @@ func TestWorkersBehindAProxy(t *testing.T) {
 func TestListedProxyDoesNotMakeItsClientsLocal(t *testing.T) {
 	for _, p := range proxies {
 		t.Run(p.program, func(t *testing.T) {
-			s := p.start(t, "--http-proxies=127.0.0.1")
+			s := p.start(t, "--http-proxies=127.0.0.1", "--http-allow-remote-reads")
 			_, err := s.send(t.Context(), "queues", `{"name":"jobs"}`)
 			if !strings.Contains(fmt.Sprint(err), "CHRONOS_HTTP_ALLOW_REMOTE_WRITES") {
 				t.Errorf("a write has got %v", err)
