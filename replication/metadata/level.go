@@ -25,6 +25,10 @@ type Feature struct {
 // share.Span.SparedBelow.
 var FeatureEndedJobs = Feature{7, "ending jobs for all share groups"}
 
+// FeatureChains lets a poll name each job as a parent. Libraries send that name back unasked, and
+// an older leader would refuse their record.
+var FeatureChains = Feature{7, "ending a chain of jobs"}
+
 // FeatureInheritingEdits lets an edited recurring record store the partition of its series, and the
 // time from which its next run was moved.
 var FeatureInheritingEdits = Feature{7, "keeping an edited recurring record in its partition"}

@@ -66,7 +66,6 @@ func receivedJobOf(j *pull.Job, receipts pull.Receipts) ReceivedJob {
 		Offset: j.Receipt.Offset, Attempt: j.Attempt, TimestampMs: j.Timestamp, DeadlineMs: j.Deadline,
 		ID: id.Text, IDBase64: id.Base64, Key: key.Text, KeyBase64: key.Base64,
 		Value: value.Text, ValueBase64: value.Base64, Headers: headersOf(j.Headers),
-		Parent: parentOf(j),
 	}
 }
 
@@ -193,8 +192,12 @@ func receiveJobs(c *call) (any, error) {
 	if body.Complete != nil {
 		out.Results = completed.merge(d.Settled)
 	}
+	namesParents := c.Supports != nil && c.Supports(metadata.FeatureChains)
 	for i := range d.Jobs {
 		out.Jobs[i] = receivedJobOf(&d.Jobs[i], receipts)
+		if namesParents {
+			out.Jobs[i].Parent = parentOf(&d.Jobs[i])
+		}
 	}
 	return out, nil
 }
