@@ -130,6 +130,19 @@ func (s *Schedule) PendingIDs(prefix, from string, limit int) ([]string, error) 
 	return s.index.ListIDs(s.partition, prefix, from, limit)
 }
 
+// PendingMappings is like PendingIDs, but most mappings also have their record's entry.
+func (s *Schedule) PendingMappings(
+	prefix, from string, limit int,
+) (all []index.IDMapping, _ error) {
+	err := s.index.ScanIDs(s.partition, prefix, from, func(m index.IDMapping) bool {
+		if m.Ended == "" {
+			all = append(all, m)
+		}
+		return len(all) < limit
+	})
+	return all, err
+}
+
 // Older versions kept the JSON quotes around a schedule ID as part of the ID, and such records may
 // still be pending. New IDs are unquoted (batch.WithoutQuotes), so a cancellation or replacement
 // has to match both forms. A partition with quoted IDs records this in each decision

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 const (
@@ -272,28 +273,17 @@ func (l *lister) listByPrefix(part *partition.Partition, from cursor) (full bool
 			l.next = from
 			return true, nil
 		}
-		ids, err := part.Schedule().PendingIDs(l.f.IDPrefix, from.id, l.f.Limit)
+		ids, err := part.Schedule().PendingMappings(l.f.IDPrefix, from.id, l.f.Limit)
 		if err != nil {
 			return false, part.ScheduleError(err)
 		}
-		for _, id := range ids {
+		for i := range ids {
 			if l.isFull() {
 				l.next = from
 				return true, nil
 			}
-			e, ok, err := part.Schedule().LookupID(id)
-			if err != nil {
-				return false, part.ScheduleError(err)
-			}
-			from.id = id + "\x00" // the smallest ID after id
-			if !ok || !l.f.mayMatch(e) {
-				l.reads--
-				continue
-			}
-			if l.isCounting && l.f.Key == nil {
-				l.reads-- // for the lookup
-			}
-			if _, err := l.add(part, []entry.Entry{e}); err != nil {
+			from.id = ids[i].ID + "\x00" // the smallest ID after this one
+			if err := l.addMapped(part, &ids[i]); err != nil {
 				return false, err
 			}
 		}
@@ -301,6 +291,26 @@ func (l *lister) listByPrefix(part *partition.Partition, from cursor) (full bool
 			return false, nil
 		}
 	}
+}
+
+// addMapped adds the record of a schedule ID if it matches. Most counts need only the mapping.
+func (l *lister) addMapped(part *partition.Partition, m *index.IDMapping) (err error) {
+	e, ok, budget := m.Entry, true, &l.entries
+	if !m.IsWhole() || l.needsRecord(e) {
+		budget = &l.reads
+		e, ok, err = part.Schedule().LookupID(m.ID)
+	}
+	if err != nil {
+		return part.ScheduleError(err)
+	}
+	mayMatch := ok && l.f.mayMatch(e) && l.isInReach(e)
+	if !mayMatch || !l.needsRecord(e) { // add charges for a record that it reads.
+		*budget--
+	}
+	if mayMatch {
+		_, err = l.add(part, []entry.Entry{e})
+	}
+	return err
 }
 
 // add reads the records of the entries and adds those that match, until the page is full. It
@@ -350,10 +360,16 @@ func (l *lister) add(part *partition.Partition, entries []entry.Entry) (seen int
 }
 
 // needsRecord reports whether an index entry alone says too little. The preview of a move needs the
-// expiry, which is among the options.
+// options of a series, and the expiry of a record that it postpones. No expiry precedes a due time.
 func (l *lister) needsRecord(e entry.Entry) bool {
-	isMove := l.f.Reach != nil && l.f.Reach.Due != 0
-	return !l.isCounting || l.f.Key != nil || isMove && e.Flags.Has(entry.HasOptions)
+	if !l.isCounting || l.f.Key != nil {
+		return true
+	}
+	if l.f.Reach == nil || l.f.Reach.Due == 0 {
+		return false
+	}
+	isPostponed := e.Due < max(l.f.Reach.Due, l.binding.now)
+	return e.Flags.Has(entry.Recurs) || isPostponed && e.Flags.Has(entry.HasOptions)
 }
 
 // readMatch reads the record of an entry, and applies the rest of the filter.

@@ -25,10 +25,8 @@ func (ix *Pebble) ScanIDs(p PartitionNumber, prefix, from string, fn func(IDMapp
 	var bad error
 	lower := appendIDKey(nil, p, max(prefix, from))
 	err := ix.scanPairs(lower, endOfSpace(spaceIDs, p), func(k, v []byte) bool {
-		m := IDMapping{ID: string(k)}
-		if len(v) > 0 && v[0] == endedMapping {
-			m, bad = mappingOf(m.ID, v)
-		}
+		var m IDMapping
+		m, bad = mappingOf(string(k), v)
 		return bad == nil && strings.HasPrefix(m.ID, prefix) && fn(m)
 	})
 	if err == nil {
