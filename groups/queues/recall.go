@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
@@ -32,6 +33,8 @@ const (
 	recallReadBytes, recallCommandsMax = 256 << 10, 2048
 	// recallTimeout bounds one request, and recallRetry is the pause after a failure.
 	recallTimeout, recallRetry = 30 * time.Second, time.Second
+	// recallPatience is how long a failing step is repeated. The node's other recalls wait meanwhile.
+	recallPatience = 3 * recallTimeout
 )
 
 // trailRequest asks a partition's leader for a page of its trail. Without a query, the response has
@@ -111,6 +114,7 @@ type recaller struct {
 	jobs     int
 	next, to batch.Offset
 	stored   int // the cutoffs
+	pages    int // that were read
 	buffer   []byte
 }
 
@@ -128,7 +132,11 @@ func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 	r.ids, r.jobs, r.next = idfilter.New(int64(r.to-from)*recallSparseness), 0, from
 	var cursors []*trailCursor
 	for _, key := range r.trails {
-		end, err := r.ask(ctx, key, nil)
+		var end timer.TrailPage
+		err := r.retry(ctx, func() (err error) {
+			end, err = r.ask(ctx, key, nil)
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -138,7 +146,7 @@ func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 	for len(cursors) > 0 {
 		c := slices.MinFunc(cursors,
 			func(a, b *trailCursor) int { return cmp.Compare(a.mark.End, b.mark.End) })
-		if err := r.readPage(ctx, c); err != nil {
+		if err := r.retry(ctx, func() error { return r.readPage(ctx, c) }); err != nil {
 			return err
 		}
 		cursors = slices.DeleteFunc(cursors, func(c *trailCursor) bool { return c.From >= c.To })
@@ -147,6 +155,21 @@ func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 		r.next = r.to
 	}
 	return nil
+}
+
+// retry repeats a step that fails, because a new recall would begin at the first page. Before that
+// page there is nothing to lose, so a topic with an offline partition gives way at once.
+func (r *recaller) retry(ctx context.Context, step func() error) error {
+	clk := r.log.n.o.Replicas.Clock()
+	for began := clk.Elapsed(); ; {
+		err := step()
+		if err == nil || r.pages == 0 || r.log.Check() != nil || clk.Elapsed()-began >= recallPatience {
+			return err
+		}
+		if !task.Sleep(clk, recallRetry, ctx.Done()) {
+			return err
+		}
+	}
 }
 
 func (r *recaller) ask(
@@ -161,6 +184,7 @@ func (r *recaller) ask(
 	return page, cmp.Or(r.log.Check(), err)
 }
 
+// readPage moves the cursor only if it succeeds.
 func (r *recaller) readPage(ctx context.Context, c *trailCursor) error {
 	if err := r.addJobs(ctx, min(c.mark.End, r.to)); err != nil {
 		return err
@@ -171,11 +195,15 @@ func (r *recaller) readPage(ctx context.Context, c *trailCursor) error {
 		err = cmp.Or(r.store(ctx, staging.OpCancelJobs, page.Cancelled, c.mark.Before),
 			r.store(ctx, staging.OpReplaceJobs, page.Replaced, c.mark.Before))
 	}
+	if err != nil {
+		return err
+	}
 	c.From = page.Next
+	r.pages++
 	if page.Mark != nil && page.Mark.Before.Compare(c.mark.Before) >= 0 {
 		c.mark = *page.Mark
 	}
-	return err
+	return nil
 }
 
 // addJobs adds the IDs of the jobs up to an offset to the filter, unless that is full.
