@@ -54,6 +54,31 @@ func (p *Partition) outdateParentsLocked(hashes []uint64) {
 	}
 }
 
+// outdateAllParentsLocked is called for a cancellation by prefix that ends at a staging offset.
+func (p *Partition) outdateAllParentsLocked(end batch.Offset) {
+	p.mu.prefixEnd, p.mu.prefixEpoch = end, p.LeaderEpoch()
+	for _, check := range p.mu.parentChecks {
+		check.isStale = true
+	}
+}
+
+// awaitPrefixes waits until the index has the cancellations by prefix, which no fence announces.
+func (p *Partition) awaitPrefixes(ctx context.Context) error {
+	p.mu.Lock()
+	end, epoch := p.mu.prefixEnd, p.mu.prefixEpoch
+	p.mu.Unlock()
+	if end == 0 || epoch != p.LeaderEpoch() {
+		return nil
+	}
+	if _, applied := p.Schedule().Progress(); applied >= end {
+		return nil
+	}
+	if err := p.awaitTrail(ctx, end); err != nil {
+		return err
+	}
+	return p.UpdateIndex(ctx, "")
+}
+
 // lookUpParents asks the parents' partitions for their cutoffs. The caller has the locks of the
 // IDs, and lockAndLookUp has waited for the cancellations of the other partitions.
 func (p *Partition) lookUpParents(ctx context.Context, b batch.Batch, st *appendState) error {
@@ -102,10 +127,15 @@ func (p *Partition) unknownParentError(index int32) error {
 }
 
 // addParents adds to a response whether each parent in this partition was cancelled.
-func (p *Partition) addParents(q *recordid.Declared, response *recordid.Continued) error {
+func (p *Partition) addParents(
+	ctx context.Context, q *recordid.Declared, response *recordid.Continued,
+) error {
 	for i, parent := range q.Parents {
 		if parent.Partition != p.index {
 			continue
+		}
+		if err := p.awaitPrefixes(ctx); err != nil {
+			return err
 		}
 		cutoffs, err := p.Cutoffs([]byte(q.IDs[i]))
 		if err != nil {

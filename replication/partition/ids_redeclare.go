@@ -230,7 +230,7 @@ func (p *Partition) addToResponse(
 ) error {
 	switch {
 	case p.staging.Load() == nil:
-		return p.addParents(q, response)
+		return p.addParents(ctx, q, response)
 	case q.EndHolds:
 		return p.Schedule().CheckHoldsSoon(ctx, q.IDs)
 	}
@@ -238,7 +238,7 @@ func (p *Partition) addToResponse(
 		return err
 	}
 	if len(q.Declarations) == 0 {
-		return p.addParents(q, response)
+		return p.addParents(ctx, q, response)
 	}
 	return p.addContinued(ctx, q, response)
 }

@@ -92,17 +92,41 @@ func (p *Partition) CancelJobsByPrefix(
 	if p.scheduleWithQueues() == nil || len(prefix) > staging.CommandIDMax {
 		return nil
 	}
-	cutoff := p.nextPosition()
-	if end != nil && end.Compare(cutoff) < 0 { // A later one would void records that are yet to come.
-		cutoff = *end
-	}
-	if end != nil && cutoff.Offset == 0 {
+	if end != nil && (end.Offset == 0 || p.IsStagingEmpty()) {
 		return nil
 	}
-	_, err := p.Command(ctx, []staging.Command{{
-		Op: staging.OpCancelJobsByPrefix, ID: []byte(prefix), Key: entry.Key{Position: cutoff},
-	}})
+	_, err := p.runCommands(ctx, func(s *stagingState) (*timer.CommandFuture, error) {
+		return p.appendPrefixCutoff(s, prefix, end)
+	})
 	return err
+}
+
+// appendPrefixCutoff takes the cutoff under the lock of the append. A successor is then either
+// below it, or looks up its parent again.
+func (p *Partition) appendPrefixCutoff(
+	s *stagingState, prefix string, limit *entry.Position,
+) (future *timer.CommandFuture, _ error) {
+	commands := []staging.Command{{Op: staging.OpCancelJobsByPrefix, ID: []byte(prefix)}}
+	now := clock.ToMs(p.node.Clock.Now())
+	_, reached, err := p.appendOwn(nil, ownAppend{
+		kind: progress.Staging, waits: true, warms: true,
+		adjust: func() (batch.Batch, error) {
+			cutoff := p.nextPosition() // A later one would void records that are yet to come.
+			if limit != nil && limit.Compare(cutoff) < 0 {
+				cutoff = *limit
+			}
+			commands[0].Key.Position = cutoff
+			return staging.BuildCommands(now, commands), nil
+		},
+		onAppended: func(base, end batch.Offset) {
+			p.outdateAllParentsLocked(end)
+			future = s.schedule.CommandsAppended(base, end, commands)
+		},
+	})
+	if err == nil {
+		p.notifyAppended(progress.Staging, reached)
+	}
+	return future, err
 }
 
 // CancelID cancels a schedule ID for an operator, as a produced cancellation does. isLocal leaves

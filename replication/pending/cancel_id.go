@@ -71,5 +71,9 @@ func (c *Operations) CancelID(ctx context.Context, o IDCancellation) (bool, erro
 		op = cancelCountedOp
 	}
 	results, _, err := op.gather(ctx, c, s, o)
+	if err == nil && s.Partition < 0 && o.Reach == nil {
+		// A successor may have followed its partition's cutoff before its parent's partition had one.
+		results, _, err = op.gather(ctx, c, s, o)
+	}
 	return err == nil && results[0].Done, err
 }
