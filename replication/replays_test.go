@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer"
@@ -124,5 +125,34 @@ func TestCutoffsAndCompletionsLastUntilRetentionHasPassedThem(t *testing.T) {
 	clean(1024)
 	if got := n.countRows(); got != 0 {
 		t.Errorf("%d rows outlive their records", got)
+	}
+}
+
+func TestAnIdlePartitionDropsItsTrailOnceTheForgottenJobsAreDeleted(t *testing.T) {
+	for _, partitions := range []int32{1, 3} {
+		n := startForgetful(t, partitions)
+		n.sendAcked(0, "", cancel)
+		n.cleanAfter(func() { n.setReplays(0) })
+		trailAfterHours := func() []string {
+			for range 2 {
+				n.advance(time.Hour)
+				n.noError(n.CheckpointAll())
+				n.CleanStaging()
+				n.idle()
+			}
+			return n.trailOf(0)
+		}
+		if got := trailAfterHours(); !slices.Equal(got, []string{"-reminder-7"}) {
+			t.Fatalf("%d partitions: the trail has %q, want the cancellation", partitions, got)
+		}
+		_, err := n.at(partitions-1).DeleteRecords(t.Context(), 1)
+		n.noError(err)
+		if got := trailAfterHours(); len(got) > 0 {
+			t.Errorf("%d partitions: the trail outlives the forgotten job: %q", partitions, got)
+		}
+		page, err := n.at(0).ReadTrail(t.Context(), timer.TrailQuery{To: n.at(0).Baseline().Offset, For: -1})
+		if err != nil || len(page.Cancelled) > 0 {
+			t.Errorf("%d partitions: the staging log still has %q, %v", partitions, page.Cancelled, err)
+		}
 	}
 }

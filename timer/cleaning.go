@@ -151,6 +151,7 @@ type lastPass struct {
 	failedAt, retryMs UnixMs
 	// failed is the error of a pass during which the log failed permanently.
 	failed error
+	trail  trailLapse
 }
 
 // These are the first and the longest retry delay after a pass ran out of disk space.
@@ -181,7 +182,7 @@ func (c *lastPass) mustWait(now UnixMs) bool {
 const overheadMs = 3_600_000
 
 // cleanable returns the end of the range that can be cleaned, and whether the range holds enough
-// garbage.
+// garbage, or a trail that has lapsed.
 func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 	_, applied := s.Progress()
 	bound := min(applied, s.stagingLog.RecoveryPoint())
@@ -199,7 +200,8 @@ func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 	}
 	bytes -= last.archives
 	pending := s.stats.pendingBytes.Load() + last.rowBytes
-	return to, to > s.stagingLog.Start() && bytes > pending/10*18+last.overhead+r.SlackBytes
+	hasGarbage := bytes > pending/10*18+last.overhead+r.SlackBytes
+	return to, to > s.stagingLog.Start() && (hasGarbage || last.trail.needsPass(to))
 }
 
 // sealedBelow returns the total size and the end offset of the sealed staging segments below bound.
@@ -420,7 +422,7 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 	last := &c.s.cleaning.last
 	bytes, _ := c.s.sealedBelow(c.to)
 	last.overhead, last.at, last.full = max(0, bytes-c.pendingBytes), c.s.wall(), c.full
-	last.archives = c.archives
+	last.archives, last.trail.cleanedTo = c.archives, c.to
 	c.copies.Trim(c.to, func(r sorted.Range) int {
 		return int(c.pendingIn(log.SealedSegment{Base: r.From, End: r.To}))
 	})

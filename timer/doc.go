@@ -77,7 +77,7 @@
 //	pause.go, run_quota.go               runs that are paused, too late or over a quota
 //	rows.go, row_cache.go, clean_rows.go the cutoffs and pins of schedule IDs
 //	job_ids.go                           which IDs need a cutoff; see package jobfloor
-//	trail.go                             the cutoffs of the jobs that a leader has forgotten
+//	trail.go, trail_lapse.go             the cutoffs of the jobs that a leader has forgotten
 //	cancel_fence.go, due_now.go          the fence, and producers that wait for deliveries
 //	recover.go, catch_up.go, rebuild.go  recovery
 //	recover_later.go                     a catch-up that runs while the node serves

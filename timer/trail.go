@@ -141,19 +141,18 @@ func (s *Schedule) eachStaged(from, to Offset, fn func(batch.Batch) error) error
 // findTrail returns the offset of the first batch with a mark that retention has not passed, as far
 // as the later marks tell, or 0 and false.
 func (c *cleaner) findTrail() (from Offset, isNeeded bool, _ error) {
-	rows, err := c.index.ListRows(c.s.partition, staging.MarkRow, 1)
-	if err != nil || len(rows) == 0 || rows[0].ID != staging.MarkRow {
+	if hasMarks, err := c.mayHaveMarks(); !hasMarks {
 		return 0, false, err
 	}
 	starts := map[int32]Offset{}
-	err = c.eachMark(func(_ Offset, m staging.Mark) error {
+	err := c.eachMark(0, c.asOf.Staging, func(_ Offset, m staging.Mark) error {
 		starts[m.Partition] = max(starts[m.Partition], m.LogStart)
 		return nil
 	})
 	if err != nil {
 		return 0, false, err
 	}
-	err = c.eachMark(func(at Offset, m staging.Mark) error {
+	err = c.eachMark(0, c.asOf.Staging, func(at Offset, m staging.Mark) error {
 		m.LogStart = starts[m.Partition]
 		if m.HasJobs() {
 			from, isNeeded = at, true
@@ -167,10 +166,18 @@ func (c *cleaner) findTrail() (from Offset, isNeeded bool, _ error) {
 	return from, isNeeded, err
 }
 
-// eachMark visits the marks in the applied batches, with their staging offsets.
-func (c *cleaner) eachMark(visit func(Offset, staging.Mark) error) error {
+func (c *cleaner) mayHaveMarks() (bool, error) {
+	rows, err := c.index.ListRows(c.s.partition, staging.MarkRow, 1)
+	return err == nil && len(rows) > 0 && rows[0].ID == staging.MarkRow, err
+}
+
+// eachMark visits the marks in a range of applied batches, with their staging offsets.
+func (c *cleaner) eachMark(from, to Offset, visit func(Offset, staging.Mark) error) error {
 	l := c.stagingLog
-	return l.Headers(l.Start(), c.asOf.Staging, func(h batch.Batch, _ int) error {
+	if from = max(from, l.Start()); from >= to {
+		return nil
+	}
+	return l.Headers(from, to, func(h batch.Batch, _ int) error {
 		if err := c.pace(batch.HeaderBytes); err != nil || !staging.HasMarks(h) {
 			return err
 		}

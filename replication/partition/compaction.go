@@ -186,6 +186,10 @@ func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error 
 	if r.KeepFrom == 0 {
 		return nil
 	}
+	if err := p.checkTrail(s.schedule, r.Pace); err != nil && !p.closed.Load() {
+		p.Logger().Warn("cannot tell whether the IDs of ended jobs are still needed; will retry",
+			zap.Error(err))
+	}
 	clean := p.cleanSingle
 	if p.isReplica() {
 		clean = p.cleanReplica

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -18,8 +19,12 @@ import (
 // This file stores the marks of a partition's trail, and lets the topic's partitions read it. See
 // "Forgotten jobs" in timer/DESIGN.md.
 
-// lookupPoll is the pause between two checks for the end of the earlier lookups.
-const lookupPoll = 5 * time.Millisecond
+const (
+	// lookupPoll is the pause between two checks for the end of the earlier lookups.
+	lookupPoll = 5 * time.Millisecond
+	// logStartsWaitMax bounds the question for the log starts in other Raft groups.
+	logStartsWaitMax = 2 * time.Second
+)
 
 // trail is what a leader knows about the end of its trail.
 type trail struct {
@@ -147,6 +152,59 @@ func (p *Partition) ForgetOldJobs(partitions int) error {
 	_, err := p.appendBookkeeping(
 		staging.BuildMarks(clock.ToMs(p.node.Clock.Now()), m, []staging.Mark{m}))
 	return err
+}
+
+// checkTrail lets a leader store how far retention has passed the marks that keep its trail. In an
+// idle partition no batch does. Only their log starts change, so that no new trail begins.
+func (p *Partition) checkTrail(s *timer.Schedule, pace func(bytes int) error) error {
+	marks, err := s.CheckTrail(pace)
+	if len(marks) == 0 || !p.IsLeader() {
+		return err
+	}
+	starts, err := p.logStarts()
+	if err != nil {
+		return err
+	}
+	marks = slices.DeleteFunc(marks,
+		func(m staging.Mark) bool { return starts[m.Partition] <= m.LogStart })
+	if len(marks) == 0 {
+		return nil
+	}
+	for i := range marks {
+		marks[i].LogStart = starts[marks[i].Partition]
+	}
+	if err := p.checkRoom(upkeepRefusedFrom); err != nil {
+		return err
+	}
+	_, err = p.appendBookkeeping(
+		staging.BuildMarks(clock.ToMs(p.node.Clock.Now()), staging.Mark{}, marks))
+	return err
+}
+
+// logStarts returns those of the topic's partitions. It may leave out one that has no mark.
+func (p *Partition) logStarts() (map[int32]batch.Offset, error) {
+	starts := map[int32]batch.Offset{p.index: p.LogStart()}
+	for _, q := range p.siblings().all() {
+		if q != nil && !q.closed.Load() {
+			starts[q.index] = q.LogStart()
+		}
+	}
+	if !p.siblings().hasRemote() {
+		return starts, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), logStartsWaitMax)
+	defer cancel()
+	// The lookup for any cancellation returns the marks, and changes nothing.
+	found, err := p.sendLookup(ctx, &recordid.Lookup{
+		LockMode: recordid.IgnoreLocks, Header: make([]byte, batch.HeaderBytes),
+		Cancelled: recordid.IDs{"-"},
+	})
+	for _, f := range found {
+		for _, m := range f.Marks {
+			starts[m.Partition] = m.LogStart
+		}
+	}
+	return starts, err
 }
 
 // WantRecall asks for the cutoffs of the forgotten jobs from an offset on. It does not block.
