@@ -289,14 +289,15 @@ func (c *conn) readLoop() error {
 }
 
 // awaitRequest waits for the next request. The idle timeout applies only if no request is in
-// flight, because a fetch may wait for longer than that timeout.
+// flight, because a fetch may wait for longer than that timeout. A queue's job may run for longer
+// too.
 func (c *conn) awaitRequest(in *frameReader, idle time.Duration) error {
 	for {
 		err := in.awaitByte(idle)
 		if c.s.stopping() {
 			return errStopping
 		}
-		if !errors.Is(err, errIdle) || c.pending.Load() == 0 {
+		if !errors.Is(err, errIdle) || c.pending.Load() == 0 && !c.session.IsWorking() {
 			return err
 		}
 	}

@@ -274,7 +274,7 @@ groups:
             Jobs of the share group {{ $labels.group }} of {{ $labels.job }} keep running twice,
             because they outlast their locks.
           remedy: >-
-            Take fewer jobs at a time, or give the queue a longer lock. "chronos doctor" has the
+            Take fewer jobs at a time, or raise the queue's timeout. "chronos doctor" has the
             settings.
 
       # A busy group often has a few dead records. The condition says that they make no progress.

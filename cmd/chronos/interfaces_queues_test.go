@@ -94,6 +94,7 @@ func TestInterfacesAgreeOnUpdatingAQueue(t *testing.T) {
 	compareInterfaces(t, []interfaceCase{
 		update("attempts", "20", attempts, "20"),
 		update("backoff", "2s", "group "+metadata.ConfigRetryBackoff, "2000"),
+		update("timeout", "2m", "group chronos.share.timeout.ms", "120000"),
 		update("lock", "5m", "group share.record.lock.duration.ms", "300000"),
 		update("dead-letter-retention", "forever", "dead_letter_topic retention.ms", "-1"),
 		update("replace-jobs", "true", "topic "+metadata.ConfigScheduleReplaceJobs, "true"),

@@ -18,6 +18,7 @@ var queueSettings = map[string]struct{ value, changes string }{
 	"partitions":            {"2", "topic partitions=2"},
 	"replicas":              {"1", ""},
 	"attempts":              {"4", "group share.delivery.count.limit=4"},
+	"timeout":               {"forever", "group timeout.ms=-1"},
 	"lock":                  {"5m", "group share.record.lock.duration.ms=300000, group wide.bounds.enable=true"},
 	"backoff":               {"2s", "group retry.backoff.ms=2000"},
 	"backoff-factor":        {"1.5", "group retry.backoff.factor=1.5"},

@@ -173,6 +173,7 @@ func TestRefusedQueueChangesNothing(t *testing.T) {
 		"!queue create __consumer_offsets", "!queue create "+strings.Repeat("q", 247),
 		"!queue create q --partitions 0", "!queue create q --partitions 1000", "!queue create q --replicas 3",
 		"!queue create q --attempts 101", "!queue create q --lock 2h",
+		"!queue create q --timeout 0", "!queue create q --timeout 30", "!queue create q --timeout 366d",
 		"!queue create q --backoff 5", "!queue create q --backoff 1m --backoff-max 10s",
 		"!queue create q --backoff 0 --backoff-factor 2", "!queue create q --backoff 100us",
 		"!queue create q --backoff-jitter 20%", "!queue create q --backoff-factor NaN",

@@ -114,6 +114,9 @@ type Call struct {
 	// Lock is the acquisition lock timeout of the delivered records.
 	Lock time.Duration
 
+	timeLimit          time.Duration // Settings.TimeLimit
+	isQueue            bool          // Settings.IsQueue
+	hasSuspect         bool          // Leased.IsSuspect, after Acquire
 	g                  *group
 	session            *session
 	authorize          func(share.Partition) error
@@ -176,6 +179,9 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 				o.acked, o.AckErr = c.acknowledgeLocked(o.Partition, acks, at)
 			}
 		}
+		if o.AckErr != nil {
+			c.session.partitions[o.Partition].stopKeeping(acks...)
+		}
 	}
 	if c.isClosing {
 		g.endLocked(c.session, true)
@@ -190,7 +196,7 @@ func (d *Dispatcher) newCall(r *Request) *Call {
 	c := &Call{
 		Lock: settings.Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
 		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize, isExact: settings.IsExact,
-		isRenewal: r.MayRenew,
+		isRenewal: r.MayRenew, timeLimit: settings.TimeLimit, isQueue: settings.IsQueue,
 	}
 	if c.authorize == nil {
 		c.authorize = func(share.Partition) error { return nil }
@@ -347,6 +353,7 @@ func (c *Call) finishOutcomeLocked(o *Outcome, canRespond bool, at ledger.Moment
 	if c.g.refreshLocked(q, at) == nil && isDurable && isAdmitted && canRespond && !c.session.isEnded {
 		q.ledger.Send(c.session.owner, o.Acquired, at)
 		c.session.sentAt = at.Running
+		c.g.armKeeperLocked(c.session, &q.settings)
 		q.log.Served(o.To-o.From, recordsIn(o.Acquired))
 	} else {
 		q.ledger.Rollback(c.session.owner, o.Acquired)

@@ -109,6 +109,7 @@ type group struct {
 		pending   []*queue
 		isWriting bool
 		throttle  throttle
+		keeper    keeper
 		// writeDone is closed and replaced when an exchange with the coordinator ends or a queue is
 		// dropped. It wakes the callers that wait for a change to become durable.
 		writeDone chan struct{}
@@ -209,13 +210,17 @@ func (d *Dispatcher) find(id string) *group {
 // unlock releases g.mu. It first starts the writer goroutine if there is something to send, and
 // removes the group from the dispatcher if the group is empty.
 func (g *group) unlock() {
-	if (len(g.mu.pending) > 0 || g.mu.throttle.needsReport) && !g.mu.isWriting {
+	hasRequest := len(g.mu.pending)+len(g.mu.keeper.holders) > 0 || g.mu.throttle.needsReport
+	if hasRequest && !g.mu.isWriting {
 		g.mu.isWriting = g.d.tasks.Go(g.writeLoop)
 	}
 	if !g.mu.isRemoved && len(g.mu.sessions)+len(g.mu.queues)+len(g.mu.foreignTickets) == 0 {
 		g.mu.isRemoved = true
 		if g.mu.throttle.timer != nil {
 			g.mu.throttle.timer.Stop()
+		}
+		if g.mu.keeper.timer != nil {
+			g.mu.keeper.timer.Stop()
 		}
 		g.d.mu.Lock()
 		delete(g.d.mu.groups, g.id)

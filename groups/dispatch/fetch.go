@@ -256,6 +256,7 @@ func (c *Call) Acquire(buffer []byte, grow Grow, l Limits) []byte {
 		}
 	}
 	c.isOnePerPoll = a.demand.IsOnePerPoll || a.demand.IsIndependent
+	c.hasSuspect = a.demand.HasSuspect
 	return a.buffer
 }
 

@@ -40,14 +40,16 @@ type LeaseRequest struct {
 
 // Leased is the result of a LeaseRequest.
 type Leased struct {
-	Lease ledger.Owner
-	Lock  time.Duration
+	Lease           ledger.Owner
+	Lock, TimeLimit time.Duration
 	// HasSome means that Outcomes have records, or that a request that peeks could have got some.
 	HasSome  bool
 	Outcomes []Outcome
 	Batches  []byte
 	// IsOnePerPoll means that no poll may get two of the records, which may be final attempts.
 	IsOnePerPoll bool
+	// IsSuspect means that there is one record, which may have crashed its workers.
+	IsSuspect bool
 }
 
 // Lease waits for records, and locks them for a new lease. It returns early if a partition has an
@@ -58,14 +60,14 @@ func (d *Dispatcher) Lease(ctx context.Context, r *LeaseRequest) (Leased, error)
 		return Leased{}, err
 	}
 	defer c.endBrief(r.Stays)
-	l := Leased{Lease: c.session.owner, Lock: c.Lock}
+	l := Leased{Lease: c.session.owner, Lock: c.Lock, TimeLimit: c.timeLimit}
 	limits := Limits{Records: r.Records, IsExact: true, MaxBytes: r.Bytes, polls: r.Polls}
 	grow := func(p []byte, n int) []byte { return slices.Grow(p, n) }
 	for end := d.now().Running + r.Wait; ctx.Err() == nil; {
 		found := c.Poll(limits)
 		if found.HasSome && !r.Peeks {
 			l.Batches = c.Acquire(nil, grow, limits)
-			l.IsOnePerPoll = c.isOnePerPoll
+			l.IsOnePerPoll, l.IsSuspect = c.isOnePerPoll, c.hasSuspect
 		}
 		l.HasSome = len(l.Batches) > 0 || found.HasSome && r.Peeks
 		left := end - d.now().Running

@@ -17,6 +17,7 @@ func (c *Call) LeaseStatus() (status share.LeaseStatus) {
 	}
 	s.outlastsConnection = g.d.isStopping()
 	status.IsStopping = s.outlastsConnection
+	status.IsQueue, status.TimeLimit = c.isQueue, c.timeLimit
 	if c.isRenewal {
 		status.Cancelled = c.cancelledLocked()
 	}

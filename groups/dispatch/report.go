@@ -21,9 +21,9 @@ import (
 const reportEvery, fullEvery = time.Second, time.Minute
 
 // LateRemedy says how to keep jobs from outlasting their locks.
-const LateRemedy = "take fewer jobs at a time (Spring: share.acquire.mode=record_limit and " +
-	"max.poll.records=1), extend the locks of long jobs, or raise share.record.lock.duration.ms; " +
-	"Spring and librdkafka, as in Python, cannot extend a lock"
+const LateRemedy = "give the group a --timeout above its longest job with chronos queue config; " +
+	"an HTTP worker must also extend its locks, and a Kafka client must stay connected and in " +
+	"the group (Java and librdkafka: raise max.poll.interval.ms)"
 
 // reportLocked logs the queue's pending warnings, or sets its timer if they are rate-limited.
 func (g *group) reportLocked(q *queue, at ledger.Moment) {

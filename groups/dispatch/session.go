@@ -143,6 +143,7 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 	if old != nil && old.connections[r.Connection] != nil && r.Lease == 0 && !old.owner.IsLease() {
 		for _, p := range old.order {
 			p.setFetched(false)
+			p.stopKeeping(everyOffset) // The request that has failed may have had acknowledgements.
 		}
 		old.epoch = OpenEpoch
 		return old, nil

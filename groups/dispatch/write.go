@@ -35,6 +35,7 @@ type exchange struct {
 	claiming, changing []*queue
 	prevEpochs         []batch.LeaderEpoch // queue.prevEpoch of each element of claiming
 	starts             []int               // queue.starts of each element of changing
+	holders            []*session          // the session of each element of Holders
 	// number is the sequence number of the claims. It is assigned under group.mu while their queues
 	// are live. A queue that replaces one of them thus gets a higher number, however long this request
 	// is delayed.
@@ -110,7 +111,11 @@ func (g *group) collect() *exchange {
 	if len(x.claiming)+len(x.changing) > 0 || g.mu.throttle.needsReport {
 		x.Flow, g.mu.throttle.needsReport = g.reportFlowLocked(starts, at), false
 	}
-	if len(x.claiming)+len(x.changing) == 0 && x.Flow == nil {
+	x.holders, g.mu.keeper.holders = g.mu.keeper.holders, nil
+	for _, s := range x.holders {
+		x.Holders = append(x.Holders, s.member)
+	}
+	if len(x.claiming)+len(x.changing)+len(x.holders) == 0 && x.Flow == nil {
 		g.mu.isWriting = false
 		return nil
 	}
@@ -206,6 +211,11 @@ func (g *group) handleResponse(
 			q.refusedSerial = x.Changes[i].Serial
 		}
 		g.handleVerdictLocked(q, x.Changes[i].Serial, verdict, at)
+	}
+	for i, s := range x.holders {
+		if hasResponse && i < len(response.AreMembers) && response.AreMembers[i] {
+			g.keepLocked(s, at)
+		}
 	}
 	if x.Flow != nil {
 		g.receiveAdviceLocked(response.Flow, at)

@@ -30,8 +30,9 @@ type Ack struct {
 	Failure     *Failure // nil unless the member has explained its releases and rejections
 }
 
-// FailureBytesMax limits Failure.Reason, and RetryAfterMax limits Failure.RetryAfter.
-const FailureBytesMax, RetryAfterMax = 2048, 24 * time.Hour
+// FailureBytesMax limits Failure.Reason. RetryAfterMax limits Failure.RetryAfter, and is the default
+// limit of a scheduled record's delay.
+const FailureBytesMax, RetryAfterMax = 2048, 3650 * 24 * time.Hour
 
 // Failure is a member's explanation of a failed attempt. Kafka's protocol has no field for it, so
 // only the workers of the chronos command send it, as a tagged field.
@@ -95,7 +96,7 @@ func (l *Ledger) Acknowledge(
 	}
 	start := l.start()
 	for i := range acks {
-		if err := l.checkHeld(h, &acks[i], start); errors.Is(err, ErrNotHeld) {
+		if err := l.checkHeld(h, &acks[i], start, at); errors.Is(err, ErrNotHeld) {
 			l.recordLate(acks, l.next)
 			return err
 		} else if err != nil {
@@ -179,7 +180,7 @@ func (l *Ledger) CountLate(first, last batch.Offset) {
 	l.openReport().Late.add(first, last)
 }
 
-func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset) error {
+func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset, at Moment) error {
 	if a.Last >= l.next {
 		return fmt.Errorf("%w of offsets %d to %d: no record at or after offset %d has been delivered",
 			ErrInvalidAck, a.First,
@@ -202,6 +203,11 @@ func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset) error {
 			// The config key in this message is part of the protocol and must not be reworded: chronos
 			// share work searches for it to distinguish this error from a lost lock.
 			return fmt.Errorf("%w; set share.renew.acknowledge.enable", ErrNoRenewal)
+		case t == Renew:
+			if err := l.checkRenewal(&rest[0], at); err != nil {
+				return err
+			}
+			rest = rest[1:]
 		default:
 			rest = rest[1:]
 		}
@@ -231,7 +237,7 @@ func (l *Ledger) apply(e *entry, t AckType, reason string, mayBeUnstarted bool, 
 		l.giveUp(e, share.Rejected, at)
 	case Renew:
 		// Lock deadlines are not stored, but the write makes a deposed leader notice that it is fenced.
-		l.isDirty = true
+		l.isDirty, e.ending = true, endOrphaned // The worker knows the job, and is within its limit.
 		l.renew(e, at)
 	default:
 		l.drop(e, share.DropRejected, at)

@@ -30,6 +30,8 @@ type Demand struct {
 	// HasSome means that the response already contains records, from any partition. IsOnePerPoll means
 	// that each of them needs a poll of its own. See isolation.go.
 	HasSome, IsOnePerPoll bool
+	// HasSuspect means that the response's only record is a suspect.
+	HasSuspect bool
 	// From is the end offset of this partition's batches in the response so far. Offsets in a response
 	// must ascend, so a record that becomes ready below From is left for the next fetch.
 	From batch.Offset
@@ -280,7 +282,7 @@ func (t *acquisition) canAcquire() bool { return t.credit > 0 && (t.w.Records > 
 
 // lock acquires one record. The entry must not be included in the per-phase counters yet.
 func (t *acquisition) lock(e *entry, tag *Tag) {
-	e.prevPhase = e.phase
+	e.prevPhase, e.ending = e.phase, endOrphaned
 	if tag != nil && tag.Deadline > 0 {
 		t.l.deadlines[e.offset] = min(tag.Deadline, never-1)
 	}

@@ -14,18 +14,24 @@ import (
 // fail ends a delivery as a failed attempt. The record waits for a retry in the given phase, unless
 // it has reached the delivery limit.
 func (l *Ledger) fail(e *entry, phase share.Phase, at Moment) {
-	count, backoff := e.count, l.rules.Backoff
+	count := e.count
 	if e.prevPhase == share.Orphaned && phase == share.Suspect {
 		// The record was delivered with others, any of which may have stalled the worker. Leave it one
 		// attempt in which it is delivered alone.
 		e.count = min(count, l.rules.DeliveryLimit-1)
 	}
-	switch {
-	case e.count >= l.rules.DeliveryLimit:
+	if e.count >= l.rules.DeliveryLimit {
 		l.giveUp(e, share.Exhausted, at)
-	case backoff.FirstMs == 0:
+	} else {
+		l.retryLater(e, phase, count, at)
+	}
+}
+
+// retryLater makes a record wait for the backoff after count attempts.
+func (l *Ledger) retryLater(e *entry, phase share.Phase, count int16, at Moment) {
+	if backoff := l.rules.Backoff; backoff.FirstMs == 0 {
 		l.move(e, phase, 0, 0)
-	default:
+	} else {
 		// Add 1 ms because Now is rounded down and a retry must never be early.
 		l.move(e, phase, 0, int64(at.Now)+1+backoff.afterMs(count, l.rand.Float64()))
 	}
@@ -38,7 +44,8 @@ func (l *Ledger) delay(e *entry, d time.Duration, at Moment) {
 	}
 }
 
-// ending says how a delivery ends whose worker is gone.
+// ending says how a delivery ends whose worker is gone. The last two values are for a worker that
+// is still there.
 type ending uint8
 
 const (
@@ -46,6 +53,8 @@ const (
 	endSuspect                     // interrupted, and delivered alone next time
 	endFailed                      // the record probably crashed its worker
 	endFailedCluster               // the same, if Departure.IsClustered
+	endOverdue                     // the lock is no longer renewed, because of the time limit
+	endForgotten                   // see StopKeeping
 )
 
 // expire ends a delivery whose lock has expired.
@@ -62,14 +71,28 @@ func (l *Ledger) expire(e *entry, at Moment) {
 		return
 	}
 	l.counts.Expired++
-	l.record(e, EventLockExpired, "", at)
-	l.failUnacked(e, at)
+	isOverdue, reason := e.ending == endOverdue, ""
+	if isOverdue {
+		reason = reasonTimeLimit
+	}
+	l.record(e, EventLockExpired, reason, at)
+	switch isFinal := e.count >= l.rules.DeliveryLimit; {
+	case !e.owner.IsLease():
+		l.failUnacked(e, at)
+	case isOverdue: // The worker has renewed this very lock, so no other job is to blame.
+		l.fail(e, share.Released, at)
+	case isFinal && e.prevPhase != share.Suspect: // Another job may have crashed the process.
+		e.count = l.rules.DeliveryLimit - 1
+		l.retryLater(e, share.Suspect, l.rules.DeliveryLimit, at)
+	default:
+		l.failUnacked(e, at)
+	}
 }
 
 // end applies e.ending.
 func (l *Ledger) end(e *entry, at Moment, d Departure) {
 	switch e.ending {
-	case endOrphaned:
+	case endOrphaned, endOverdue, endForgotten:
 		l.interrupt(e, share.Orphaned)
 	case endSuspect:
 		l.interrupt(e, share.Suspect)

@@ -29,7 +29,7 @@ func (l *Ledger) mayJoin(e *entry, w *Demand) bool {
 func (l *Ledger) narrow(e *entry, w *Demand) {
 	switch {
 	case e.isSuspect():
-		w.Records, w.IsExact, w.NoNew = 1, true, true
+		w.Records, w.IsExact, w.NoNew, w.HasSuspect = 1, true, true, true
 	case l.needsOwnPoll(e, w):
 		w.Records, w.IsExact, w.NoNew = min(w.Records, max(w.Polls, 1)), true, true
 		w.IsOnePerPoll = true

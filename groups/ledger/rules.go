@@ -27,6 +27,8 @@ type Rules struct {
 	// BacklogMax is how many unfinished and unread records may come before one that is dropped.
 	BacklogMax int
 	CanRenew   bool
+	// TimeLimit bounds an attempt, unless it is 0. See time_limit.go.
+	TimeLimit time.Duration
 	// WritesDeadLetters means that a rejected or exhausted record is written to the dead-letter topic
 	// before it is archived.
 	WritesDeadLetters bool

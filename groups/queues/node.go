@@ -123,6 +123,7 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 	if len(group) > share.LargeStateIDBytesMax {
 		waitingMax, backlogMax = ledger.WaitingMaxSmall, ledger.BacklogMaxSmall
 	}
+	timeLimit, isQueue := n.o.Replicas.Image().TimeLimit(group)
 	return dispatch.Settings{
 		Rules: ledger.Rules{
 			Lock:          milliseconds(numbers[metadata.ShareLockDuration]),
@@ -131,6 +132,7 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 			WaitingMax:    waitingMax,
 			BacklogMax:    backlogMax,
 			CanRenew:      !c.NoRenewal,
+			TimeLimit:     timeLimit,
 			OrdersByKey:   c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
 			IsUnique: c.Queue.IsUnique,
 			Keys: ledger.KeyRules{
@@ -141,8 +143,8 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 				FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
 			},
 		},
-		ReadsCommitted: c.ReadsCommitted,
-		CopiesRecord:   !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
+		ReadsCommitted: c.ReadsCommitted, IsQueue: isQueue,
+		CopiesRecord: !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
 	}
 }
 

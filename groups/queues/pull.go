@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // This file connects package pull to the coordinators and the leaders.
@@ -48,6 +49,14 @@ func (b pullBackend) Topics(
 // HasPriorities implements pull.Backend.
 func (b pullBackend) HasPriorities(group string) bool {
 	return len(b.n.config(group).Queue.Priorities) > 0
+}
+
+// CheckDelay implements pull.Backend.
+func (b pullBackend) CheckDelay(d time.Duration) error {
+	if d <= 24*time.Hour {
+		return nil
+	}
+	return b.n.o.Replicas.Image().Require(metadata.FeatureLongJobs)
 }
 
 // Leaders implements pull.Backend.

@@ -40,7 +40,7 @@ func (n *Node) handleLease(
 		Bytes: min(bytesMax, leaseReadBytes), Polls: q.Polls,
 		Records: min(q.Records, pull.JobsMax), Wait: q.Wait, Peeks: q.Peeks, Stays: q.Stays,
 	})
-	reader := jobReader{lease: leased.Lease, bytesMax: bytesMax}
+	reader := jobReader{lease: leased.Lease, isSuspect: leased.IsSuspect, bytesMax: bytesMax}
 	for i := range leased.Outcomes {
 		o := &leased.Outcomes[i]
 		if err = cmp.Or(err, o.Err); len(o.Acquired) > 0 {
@@ -54,6 +54,7 @@ func (n *Node) handleLease(
 	if hasSome := len(reader.jobs) > 0 || q.Peeks && leased.HasSome; hasSome || err == nil {
 		return pull.Leased{
 			Jobs: reader.jobs, Lock: leased.Lock, HasSome: hasSome, IsOnePerPoll: leased.IsOnePerPoll,
+			TimeLimit: leased.TimeLimit,
 		}, nil
 	}
 	return pull.Leased{}, err
@@ -62,6 +63,7 @@ func (n *Node) handleLease(
 // jobReader copies the acquired records out of their batches.
 type jobReader struct {
 	lease           ledger.Owner
+	isSuspect       bool
 	jobs            []pull.Job
 	bytes, bytesMax int
 	// surplus has the receipts of the jobs beyond bytesMax.
@@ -82,7 +84,7 @@ func (r *jobReader) read(topic string, o *dispatch.Outcome, batches []byte) (err
 			}
 			j := pull.Job{
 				Receipt: pull.Receipt{Partition: o.Partition, Offset: offset, Lease: r.lease},
-				Topic:   topic, Attempt: acquired[0].Count,
+				Topic:   topic, Attempt: acquired[0].Count, IsSuspect: r.isSuspect,
 			}
 			if r.bytes >= r.bytesMax || topic == "" {
 				r.surplus = append(r.surplus, j)

@@ -30,10 +30,13 @@ type repeats struct {
 	first, last time.Duration
 }
 
-// lockSetting changes when a queue gets another lock or is deleted, which ends its series.
+// lockSetting changes when a queue gets another lock or time limit, or is deleted. That ends its
+// series.
 type lockSetting struct {
 	duration   time.Duration
 	hasConfigs bool
+	timeLimit  time.Duration
+	isQueue    bool
 }
 
 func (r repeats) next(late, expired int64, lock lockSetting, now time.Duration) repeats {
@@ -59,7 +62,8 @@ func (m *monitor) repeatFinding(led map[string]dispatch.GroupMetrics) (f finding
 	for id, g := range led {
 		repeated[id] = 0
 		if g.Late+g.Expired > 0 {
-			lock := lockSetting{host{m.n}.Settings(id).Lock, m.n.o.Replicas.Image().Group(id) != nil}
+			s := host{m.n}.Settings(id)
+			lock := lockSetting{s.Lock, m.n.o.Replicas.Image().Group(id) != nil, s.TimeLimit, s.IsQueue}
 			next[id] = m.repeats[id].next(g.Late, g.Expired, lock, m.n.o.Replicas.Clock().Elapsed())
 		}
 	}

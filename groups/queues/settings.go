@@ -28,6 +28,12 @@ func (n *Node) settingsOf(group string) (s Settings) {
 	return s
 }
 
+// IsQueue reports whether a group is a job queue. See metadata.Image.TimeLimit.
+func (n *Node) IsQueue(group string) bool {
+	_, isQueue := n.o.Replicas.Image().TimeLimit(group)
+	return isQueue
+}
+
 // GetSettings returns a group's settings, with every change that was made before the call.
 func (n *Node) GetSettings(ctx context.Context, group string) (Settings, error) {
 	if err := n.checkExists(ctx, group); err != nil {

@@ -34,6 +34,8 @@ type Exchange struct {
 	Changes []Change `json:"Changes"`
 	// Flow is nil unless the group has limits or priorities.
 	Flow *flow.Report `json:"Flow,omitempty"`
+	// Holders are the IDs of workers whose locks the leader renews if they are members.
+	Holders []string `json:"Holders,omitempty"`
 }
 
 // Claim asks for the state of a partition and for a new fencing token, which gives the exclusive
@@ -98,6 +100,8 @@ type ExchangeResponse struct {
 	Claims  []Grant      `json:"Claims"`
 	Changes []Verdict    `json:"Changes"`
 	Flow    *flow.Advice `json:"Flow,omitempty"` // the response to Exchange.Flow
+	// AreMembers has an element for each of Exchange.Holders.
+	AreMembers []bool `json:"AreMembers,omitempty"`
 }
 
 // Grant is the response to a claim.
@@ -156,6 +160,9 @@ func (g *Group) Exchange(
 			}
 		}
 		a.Changes = append(a.Changes, verdict)
+	}
+	for _, id := range q.Holders {
+		a.AreMembers = append(a.AreMembers, g.members[id] != nil)
 	}
 	if q.Flow != nil {
 		a.Flow = new(g.advise(q, &a, at))

@@ -1,6 +1,10 @@
 package share
 
-import "github.com/chronosdb/chronosdb/log/batch"
+import (
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+)
 
 // LeaseStatus is what a partition leader tells a member whose session has a lease.
 type LeaseStatus struct {
@@ -12,6 +16,9 @@ type LeaseStatus struct {
 	Inherited []Lock
 	// Cancelled lists the lease's locks whose jobs have been cancelled. Only a renewal gets them.
 	Cancelled []Lock
+	// IsQueue means that the group sets the TimeLimit of an attempt, where 0 is no limit.
+	IsQueue   bool
+	TimeLimit time.Duration
 }
 
 // Lock names a locked record.

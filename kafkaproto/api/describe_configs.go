@@ -195,6 +195,9 @@ func (s *Service) groupConfigs(id string) []configEntry {
 	if _, isSet := values[metadata.ConfigDeadLetterTopic]; !isSet && s.o.Shares != nil {
 		showDefault(all, metadata.ConfigDeadLetterTopic, s.o.Shares.DeadLetterTopic(id))
 	}
+	if s.o.Shares == nil || !s.o.Shares.IsQueue(id) {
+		showDefault(all, metadata.ConfigShareTimeout, "-1")
+	}
 	return all
 }
 

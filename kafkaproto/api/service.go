@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
@@ -139,7 +140,12 @@ type Session struct {
 	countsFromNoOffset bool
 	hasHiddenOffsets   atomic.Bool // see noticeHiddenOffsets
 	isolation          isolationState
+	holder             dispatch.Holder // the share session that the connection has used last
 }
+
+// IsWorking reports whether the client holds jobs that closing the connection would take from it.
+// Only the goroutine that starts the requests may call it.
+func (s *Session) IsWorking() bool { return s.holder.HasKeptLocks() }
 
 // NewSession returns the state for a new connection from clientHost.
 func NewSession(clientHost string) *Session {

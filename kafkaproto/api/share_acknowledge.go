@@ -104,7 +104,11 @@ func (s *Service) beginShare(c *call, in *dispatch.Request) (*dispatch.Call, err
 			return err
 		}
 	}
-	return s.o.Shares.Begin(in)
+	shareCall, err := s.o.Shares.Begin(in)
+	if err == nil {
+		c.session.holder = shareCall.Holder()
+	}
+	return shareCall, err
 }
 
 func (s *Service) addAcknowledged(

@@ -36,6 +36,8 @@ type Shares interface {
 	SourceTopics(ctx context.Context, group string) ([]string, error)
 	// DeadLetterTopic returns the topic of a group's dead letters, or "" if it has none yet.
 	DeadLetterTopic(group string) string
+	// IsQueue reports whether the default time limit applies to a group.
+	IsQueue(group string) bool
 	// CreatesDeadLetterTopics reports whether the server creates a missing dead-letter topic.
 	CreatesDeadLetterTopics() bool
 	// HTTPWorkers counts those of a group that this broker coordinates.

@@ -31,6 +31,9 @@ func (s Shares) SourceTopics(context.Context, string) ([]string, error) {
 // DeadLetterTopic implements api.Shares. No group has an automatic topic.
 func (Shares) DeadLetterTopic(string) string { return "" }
 
+// IsQueue implements api.Shares.
+func (Shares) IsQueue(string) bool { return false }
+
 // CreatesDeadLetterTopics implements api.Shares.
 func (s Shares) CreatesDeadLetterTopics() bool { return s.Creates }
 

@@ -2,6 +2,7 @@ package failuretag
 
 import (
 	"encoding/binary"
+	"math"
 	"strings"
 	"time"
 
@@ -17,14 +18,20 @@ const (
 	delayBytes = 4
 	// The tag sparedNumber has one of these two values.
 	sparedNumber, putOff, interrupted = 0x434a, "\x01", "\x02"
+	// The tag longNumber has a delay that exceeds delayBytes.
+	longNumber, longBytes = 0x434b, 8
 )
 
 // Set adds f to the tags of an acknowledgement batch. It rounds the delay up, so that the retry is
 // never early.
 func Set(tags *kmsg.Tags, f ledger.Failure) {
 	delay := min(max(f.RetryAfter, 0), ledger.RetryAfterMax)
-	ms := uint32((delay + time.Millisecond - 1) / time.Millisecond)
-	tags.Set(number, append(binary.BigEndian.AppendUint32(nil, ms), f.Reason...))
+	ms := uint64((delay + time.Millisecond - 1) / time.Millisecond)
+	short := binary.BigEndian.AppendUint32(nil, uint32(min(ms, math.MaxUint32)))
+	tags.Set(number, append(short, f.Reason...))
+	if ms > math.MaxUint32 {
+		tags.Set(longNumber, binary.BigEndian.AppendUint64(nil, ms))
+	}
 	if f.IsPutOff {
 		tags.Set(sparedNumber, []byte(putOff))
 	} else if f.IsInterrupted {
@@ -45,11 +52,15 @@ func Get(tags *kmsg.Tags) (f *ledger.Failure) {
 		}
 		delay := time.Duration(binary.BigEndian.Uint32(value)) * time.Millisecond
 		reason := strings.ToValidUTF8(ledger.CutReason(value[delayBytes:]), "?")
-		f = &ledger.Failure{Reason: reason, RetryAfter: min(delay, ledger.RetryAfterMax)}
+		f = &ledger.Failure{Reason: reason, RetryAfter: delay}
 	})
 	tags.Each(func(key uint32, value []byte) {
 		if key == sparedNumber && f != nil {
 			f.IsPutOff, f.IsInterrupted = string(value) == putOff, string(value) == interrupted
+		}
+		if key == longNumber && f != nil && len(value) == longBytes {
+			ms := min(binary.BigEndian.Uint64(value), uint64(ledger.RetryAfterMax.Milliseconds()))
+			f.RetryAfter = max(f.RetryAfter, time.Duration(ms)*time.Millisecond)
 		}
 	})
 	return f

@@ -16,7 +16,7 @@ import (
 func TestEncoding(t *testing.T) {
 	for delay, want := range map[time.Duration]string{
 		-time.Second: "\x00\x00\x00\x00", time.Nanosecond: "\x00\x00\x00\x01",
-		258 * time.Millisecond: "\x00\x00\x01\x02", math.MaxInt64: "\x05\x26\x5c\x00",
+		258 * time.Millisecond: "\x00\x00\x01\x02", 72 * time.Hour: "\x0f\x73\x14\x00",
 	} {
 		var tags kmsg.Tags
 		Set(&tags, ledger.Failure{Reason: "why", RetryAfter: delay})
@@ -34,7 +34,7 @@ func TestGet(t *testing.T) {
 		"\x00\x00\x01":              nil,
 		noDelay:                     {},
 		"\x00\x00\x03\xe8größe\n2":  {Reason: "größe\n2", RetryAfter: time.Second},
-		"\xff\xff\xff\xff":          {RetryAfter: ledger.RetryAfterMax},
+		"\xff\xff\xff\xff":          {RetryAfter: math.MaxUint32 * time.Millisecond},
 		noDelay + "a\xffb\xc3":      {Reason: "a?b?"},
 		noDelay + long + "é" + long: {Reason: long[:512] + "\n…\n" + long[:1531]},
 	} {
@@ -47,6 +47,28 @@ func TestGet(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%q gives %+v, want %+v", value, got, want)
 		}
+	}
+}
+
+func TestLongDelays(t *testing.T) {
+	const longestShort = math.MaxUint32 * time.Millisecond
+	for _, delay := range []time.Duration{longestShort, longestShort + time.Millisecond, math.MaxInt64} {
+		var tags kmsg.Tags
+		Set(&tags, ledger.Failure{RetryAfter: delay})
+		if got := Get(&tags).RetryAfter; got != min(delay, ledger.RetryAfterMax) {
+			t.Errorf("%v is read as %v", delay, got)
+		}
+	}
+	var tags kmsg.Tags
+	Set(&tags, ledger.Failure{RetryAfter: ledger.RetryAfterMax})
+	got := string(tags.AppendEach(nil))
+	if !strings.Contains(got, "\xc8\x86\x01\x04\xff\xff\xff\xff") ||
+		!strings.Contains(got, "\xcb\x86\x01\x08\x00\x00\x00\x49\x6c\xeb\xb8\x00") {
+		t.Errorf("the longest delay is encoded as %q", got)
+	}
+	tags.Set(longNumber, []byte(strings.Repeat("\xff", longBytes)))
+	if got := Get(&tags).RetryAfter; got != ledger.RetryAfterMax {
+		t.Errorf("the largest value is read as %v", got)
 	}
 }
 

@@ -12,6 +12,9 @@
 // Tag 17230 in the response to a renewal has the same 28 bytes for each lock whose job has been
 // cancelled.
 //
+// Tag 17233 in a response with a lease means that the group is a queue. Its 8 bytes are the time
+// limit of an attempt in milliseconds, or 0 if there is none.
+//
 // Tag 17229 in a ShareGroupHeartbeat request is empty, and means that the worker's brake is
 // engaged.
 //

@@ -2,6 +2,7 @@ package workertag
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -15,6 +16,7 @@ const (
 	cancelledNumber          = 0x434e
 	httpWorkersNumber        = 0x434f
 	keepsStateNumber         = 0x4350
+	timeLimitNumber          = 0x4351
 	leaseBytes, lockBytes    = 4, 28
 	stoppingBit              = 1
 )
@@ -51,6 +53,9 @@ func SetStatus(tags *kmsg.Tags, s share.LeaseStatus) {
 	if len(s.Cancelled) > 0 {
 		tags.Set(cancelledNumber, appendLocks(nil, s.Cancelled))
 	}
+	if s.IsQueue {
+		tags.Set(timeLimitNumber, binary.BigEndian.AppendUint64(nil, uint64(s.TimeLimit.Milliseconds())))
+	}
 }
 
 func appendLocks(value []byte, locks []share.Lock) []byte {
@@ -69,10 +74,14 @@ func Status(tags *kmsg.Tags) *share.LeaseStatus {
 		return nil
 	}
 	cancelled, _ := find(tags, cancelledNumber)
-	return &share.LeaseStatus{
+	s := &share.LeaseStatus{
 		IsStopping: value[0]&stoppingBit != 0,
 		Inherited:  readLocks(value[1:]), Cancelled: readLocks(cancelled),
 	}
+	if ms, _ := find(tags, timeLimitNumber); len(ms) >= 8 {
+		s.IsQueue, s.TimeLimit = true, time.Duration(binary.BigEndian.Uint64(ms))*time.Millisecond
+	}
+	return s
 }
 
 func readLocks(value []byte) (locks []share.Lock) {

@@ -237,6 +237,9 @@ type ShareConfig struct {
 	deadLetterTopic           *string // nil unless it is set; see Image.DeadLetterTopic
 	OmitsRecord               bool
 	Queue                     QueueConfig
+
+	timeoutMs int64 // 0 unless it is set; see Image.TimeLimit
+	setsExact bool  // ConfigShareExact has a value, whichever it is
 }
 
 // shareConfigOf parses configs that have already been validated.
@@ -261,7 +264,8 @@ func shareConfigOf(set map[string]string) (c ShareConfig) {
 		c.deadLetterTopic = &name.text
 	}
 	c.OmitsRecord = values[ConfigDeadLetterCopy].text == "false"
-	c.Queue = queueConfigOf(values)
+	c.Queue, c.timeoutMs = queueConfigOf(values), values[ConfigShareTimeout].num
+	_, c.setsExact = values[ConfigShareExact]
 	return c
 }
 

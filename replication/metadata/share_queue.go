@@ -27,7 +27,16 @@ const (
 	ConfigShareUnique         = "chronos.share.unique.enable"
 
 	ConfigShareWorkerWarning = "chronos.share.worker.warning.enable"
+	ConfigShareTimeout       = "chronos.share.timeout.ms"
 )
+
+// FeatureLongJobs covers the time limit of an attempt, the leader's question whether a worker is
+// still a member, and delays that a worker requests beyond a day, which an older leader shortens.
+var FeatureLongJobs = Feature{7, "a worker's delay of more than 24h"}
+
+// TimeoutDefault lets a job take hours, and ends a hung daily job before its next run. TimeoutMin
+// and TimeoutMax bound ConfigShareTimeout.
+const TimeoutDefault, TimeoutMin, TimeoutMax = 12 * time.Hour, time.Second, 365 * 24 * time.Hour
 
 const (
 	rateMin, rateMax = 1.0 / (dayMs / 1000), 1e9 // jobs per second
@@ -51,6 +60,24 @@ type QueueConfig struct {
 	IsUnique       bool // a partition has one unfinished job for each schedule ID
 
 	HasNoWorkerWarning bool // ready jobs may wait without a worker
+}
+
+// TimeLimit returns how long an attempt may take in a group, or 0 if there is no limit. Only a
+// queue has one, and only a queue keeps the locks of its Kafka workers.
+//
+// A group is a queue if it sets a limit. Without one, it is known by two configs that the creation
+// of a queue writes, and of which Kafka has only the first.
+func (m *Image) TimeLimit(group string) (limit time.Duration, isQueue bool) {
+	c := m.ShareConfig(group)
+	switch ms := c.timeoutMs; {
+	case !m.Supports(FeatureLongJobs):
+		return 0, false
+	case ms != 0:
+		return time.Duration(max(ms, 0)) * time.Millisecond, true
+	case c.deadLetterTopic != nil && c.setsExact:
+		return TimeoutDefault, true
+	}
+	return 0, false
 }
 
 // TopicPriority is one item of ConfigSharePriority. Either all items have a weight, or all have
@@ -126,6 +153,20 @@ var queueConfigs = []ConfigDef{
 		Name: ConfigShareWorkerWarning, Type: ConfigBoolean, Default: "true",
 		Doc: "Whether health and alerts report ready jobs without a worker.",
 	},
+	{
+		Name: ConfigShareTimeout, Type: ConfigLong, level: FeatureLongJobs.Level,
+		Default: strconv.FormatInt(TimeoutDefault.Milliseconds(), 10), check: checkTimeout,
+		Doc: "How long an attempt may take, in milliseconds, or -1 for no limit. The server renews " +
+			"the locks of Kafka clients until then. The default applies only to queues.",
+	},
+}
+
+func checkTimeout(v value) string {
+	lo, hi := TimeoutMin.Milliseconds(), TimeoutMax.Milliseconds()
+	if v.num != -1 && (v.num < lo || v.num > hi) {
+		return fmt.Sprintf("Value must be from %d to %d, or -1 for no limit", lo, hi)
+	}
+	return ""
 }
 
 func queueConfigOf(values map[string]value) (c QueueConfig) {

@@ -104,7 +104,10 @@ func ageOf(queue string) string {
 
 // receive returns the body that completes the next job.
 func (s *watchedServer) receive(queue string) string {
-	body := s.until("POST /v1/shares/"+queue+`/receive {"wait":"0s"}`, has(`"receipt"`))
+	return receiptIn(s.until("POST /v1/shares/"+queue+`/receive {"wait":"0s"}`, has(`"receipt"`)))
+}
+
+func receiptIn(body string) string {
 	return "{" + regexp.MustCompile(`"receipt":"[^"]+"`).FindString(body) + "}"
 }
 

@@ -114,10 +114,11 @@ type (
 	}
 )
 
-// job is the main loop's state of a job. A slot's goroutine uses only Job, ctx, cancel, ended and
-// previous, which do not change while the job runs.
+// job is the main loop's state of a job. A slot's goroutine uses only Job, timeout, ctx, cancel,
+// ended and previous, which do not change while the job runs.
 type job struct {
 	Job
+	timeout  time.Duration // 0 means no limit
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	ended    chan struct{} // closed when the handler has returned
@@ -186,12 +187,12 @@ func (w *worker) handle(j *job) Result {
 	if j.previous != nil {
 		<-j.previous
 	}
-	if w.Timeout > 0 {
-		defer w.Clock.AfterFunc(w.Timeout, func() { j.cancel(errTimedOut) }).Stop()
+	if j.timeout > 0 {
+		defer w.Clock.AfterFunc(j.timeout, func() { j.cancel(errTimedOut) }).Stop()
 	}
 	result := w.Handler(j.ctx, &j.Job)
 	if result.WasAborted && errors.Is(context.Cause(j.ctx), errTimedOut) {
-		result.Summary = "timed out after " + flagvalue.ShortDuration(w.Timeout)
+		result.Summary = "timed out after " + flagvalue.ShortDuration(j.timeout)
 	}
 	return result
 }

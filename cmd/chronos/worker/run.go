@@ -34,6 +34,8 @@ type Options struct {
 	Timeout     time.Duration // how long a handler may run, or 0 for no limit
 	Count       int64         // number of deliveries after which the worker stops, or 0 for no limit
 	HasNoBrake  bool          // makes the worker ignore Result.Outage
+	// FollowsQueue replaces Timeout with the time limit of the group, if that is a queue.
+	FollowsQueue bool
 	// StopsCancelled aborts a running job when a renewal shows that it has been cancelled.
 	StopsCancelled bool
 	// DeliveryLimit returns the group's delivery limit, or 0 if it cannot find out.

@@ -265,6 +265,33 @@ func TestTimeoutAndSecondSignal(t *testing.T) {
 	})
 }
 
+func TestTheQueueSetsTheTimeout(t *testing.T) {
+	for _, c := range []struct {
+		queue   *time.Duration
+		follows bool
+		want    string
+	}{
+		{new(2 * time.Minute), true, "delivery 1: released (timed out after 2m)"},
+		{new(time.Duration(0)), true, "delivery 1: released (aborted)"},
+		{new(2 * time.Minute), false, "delivery 1: released (timed out after 1m)"},
+		{nil, true, "delivery 1: released (timed out after 1m)"},
+	} {
+		simulate(t, 1, 1, func(s *simulation) {
+			s.keepLeases()
+			for _, b := range s.brokers {
+				b.timeLimit = c.queue
+			}
+			s.put(0, 1)
+			s.Timeout, s.FollowsQueue = time.Minute, c.follows
+			s.start(s.takes(time.Hour))
+			s.wait(150 * time.Second)
+			s.signals <- syscall.SIGTERM
+			s.stop()
+			s.wantLogged(c.want, 1)
+		})
+	}
+}
+
 func TestFatalResultStopsAfterTheRunningJobs(t *testing.T) {
 	simulate(t, 1, 4, func(s *simulation) {
 		s.put(0, 100)

@@ -230,7 +230,10 @@ func (w *worker) handleFetch(s *session, r *request, a *response) {
 	asked := r.records
 	for _, d := range a.deliveries {
 		j := w.hold(s, d.Job, lease{deliveredAt: w.now, from: r.sentAt, length: s.lock})
-		j.isLeased = a.lease != nil
+		j.isLeased, j.timeout = a.lease != nil, w.Timeout
+		if w.FollowsQueue && j.isLeased && a.lease.IsQueue {
+			j.timeout = a.lease.TimeLimit
+		}
 		switch {
 		case errors.Is(d.err, errGap):
 			w.finish(j, Result{Status: ackGap})

@@ -72,6 +72,7 @@ type simBroker struct {
 	isBreaking bool // whether the next request loses its connection
 
 	keepsLeases        bool
+	timeLimit          *time.Duration // nil unless the group is a queue
 	isStopping, isDown bool
 	hasWarned          bool           // whether the session knows of isStopping
 	acked              map[int32]bool // the partitions that the session has acknowledged
@@ -245,6 +246,9 @@ func (s *simulation) leaseStatusLocked(node int32) *share.LeaseStatus {
 	}
 	b.hasWarned = b.isStopping
 	status := &share.LeaseStatus{IsStopping: b.isStopping}
+	if b.timeLimit != nil {
+		status.IsQueue, status.TimeLimit = true, *b.timeLimit
+	}
 	for i, p := range s.partitions {
 		for offset, r := range p.records {
 			if p.node == node && b.uses(i) && r.isInherited && r.lockEnd > s.Clock.Elapsed() {

@@ -21,6 +21,8 @@ type Backend interface {
 	) (topics []string, isFinal bool, err error)
 	// HasPriorities reports whether a group prefers some of its topics.
 	HasPriorities(group string) bool
+	// CheckDelay returns an error if some leader would shorten a delay that a worker requests.
+	CheckDelay(d time.Duration) error
 	// IsIsolated reports whether this broker has lost contact with the metadata quorum.
 	IsIsolated() bool
 	// Leaders returns the partitions of the topics by leader, always in the same order.
@@ -53,6 +55,8 @@ type Leased struct {
 	HasSome bool          `json:"HasSome"`
 	// IsOnePerPoll means that no poll may get two of the jobs.
 	IsOnePerPoll bool `json:"IsOnePerPoll,omitempty"`
+	// TimeLimit is how long an attempt may take, or 0.
+	TimeLimit time.Duration `json:"TimeLimit,omitempty"`
 }
 
 // Job is one attempt of a job, with its record.
@@ -66,6 +70,8 @@ type Job struct {
 	Key        []byte         `json:"Key"`
 	Value      []byte         `json:"Value"`
 	Headers    []batch.Header `json:"Headers,omitempty"`
+	// IsSuspect means that the job may have crashed its workers.
+	IsSuspect bool `json:"IsSuspect,omitempty"`
 }
 
 // Bytes returns the size of the job's key, value and headers.

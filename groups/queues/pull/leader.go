@@ -170,7 +170,7 @@ func (l *leader) dealLocked(polls []*poll, got *Leased) (left []Job) {
 	left = got.Jobs
 	for open := slices.Clone(polls); len(left) > 0 && len(open) > 0; {
 		for _, p := range open[:min(len(open), len(left))] {
-			p.jobs, p.lock = append(p.jobs, left[0]), got.Lock
+			p.jobs, p.lock, p.timeLimit = append(p.jobs, left[0]), got.Lock, got.TimeLimit
 			q.heldBytes, left = q.heldBytes+left[0].Bytes(), left[1:]
 		}
 		if got.IsOnePerPoll {

@@ -50,8 +50,8 @@ type poll struct {
 	// isDue ends the poll after its take. isGone means that its request has stopped waiting.
 	isDue, isGone bool
 
-	jobs []Job
-	lock time.Duration
+	jobs            []Job
+	lock, timeLimit time.Duration
 	// isOutdated means that the poll's topics, rights or quota have changed, so it starts again.
 	isOutdated bool
 }

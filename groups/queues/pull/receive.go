@@ -43,9 +43,9 @@ func (r *Request) isRevoked() bool { return r.IsRevoked != nil && r.IsRevoked() 
 
 // Delivery is the result of a poll.
 type Delivery struct {
-	Jobs    []Job
-	Lock    time.Duration
-	Settled Settled
+	Jobs            []Job
+	Lock, TimeLimit time.Duration
+	Settled         Settled
 
 	g      *group
 	caller *Caller
@@ -153,7 +153,7 @@ func (g *group) receive(ctx context.Context, r *Request, d *Delivery) error {
 		if left := end - n.now(); len(p.jobs) == 0 && !p.isOutdated && left > 0 {
 			p = q.await(ctx, r, nil, left)
 		}
-		d.Jobs, d.Lock = p.jobs, p.lock
+		d.Jobs, d.Lock, d.TimeLimit = p.jobs, p.lock, p.timeLimit
 		if len(p.jobs) > 0 {
 			d.queue = q
 			return nil

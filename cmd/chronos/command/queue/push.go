@@ -84,7 +84,7 @@ func (s *shareCommand) newPush() *cobra.Command {
 	// The URL is checked later, because the error for an invalid flag would quote a password in it.
 	cmd.Flags().StringVar(&flags.url, "url", "", "the endpoint, an http or https `URL`")
 	flags.register(cmd, time.Millisecond,
-		"cancel a request that takes longer, and count a failed attempt")
+		"cancel a request that takes longer, and count a failed attempt (default: the queue's, or 30s)")
 	contentType := flagvalue.Text(&flags.contentType, "type")
 	contentType.Parse = push.ParseContentType
 	cmd.Flags().Var(contentType, "content-type", "the Content-Type of the requests")

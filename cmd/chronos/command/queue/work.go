@@ -24,6 +24,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker/shell"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const workHelp = `Join a share group, and run a command for each record of one or more topics.
@@ -99,7 +100,7 @@ func (s *shareCommand) newWork() *cobra.Command {
 	cmd.Flags().SortFlags = false
 	s.AddBootstrapFlags(cmd, &s.Bootstrap)
 	flags.register(cmd, 0,
-		"kill a command that runs for longer, and count a failed attempt; 0s means no limit")
+		"kill a command that runs for longer, and count a failed attempt (default: the queue's)")
 	deferral.register(cmd)
 	return commonflag.TopicArgument(cmd, 1)
 }
@@ -127,9 +128,6 @@ func (f *deferFlags) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// jobTimeoutMax limits --timeout.
-const jobTimeoutMax = 365 * 24 * time.Hour
-
 const stopCancelledFlag = "stop-cancelled"
 
 // workerFlags holds the flags that chronos share work and chronos share push have in common.
@@ -144,7 +142,9 @@ type workerFlags struct {
 func (f *workerFlags) register(cmd *cobra.Command, timeoutMin time.Duration, timeoutUsage string) {
 	cmd.Flags().Var(flagvalue.Integer(&f.concurrency, 1, worker.ConcurrencyMax), "concurrency",
 		"how many jobs run at once")
-	cmd.Flags().Var(flagvalue.Duration(&f.timeout, timeoutMin, jobTimeoutMax), "timeout", timeoutUsage)
+	cmd.Flags().Var(flagvalue.Duration(&f.timeout, timeoutMin, metadata.TimeoutMax), "timeout",
+		timeoutUsage)
+	cmd.Flags().Lookup("timeout").DefValue = ""
 	cmd.Flags().Int64VarP(&f.count, "count", "n", 0,
 		"stop after this many deliveries, whatever their outcome")
 	cmd.Flags().BoolVar(&f.stopsCancelled, stopCancelledFlag, false,
@@ -204,6 +204,7 @@ func (s *shareCommand) runWorker(
 		Client: client, Clock: s.Clock, Group: group, Topics: names[1:], Handler: handler,
 		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,
 		Signals: signals, Log: log, StopsCancelled: f.stopsCancelled,
+		FollowsQueue:  !cmd.Flags().Changed("timeout"),
 		DeliveryLimit: func(ctx context.Context) int { return deliveryLimit(ctx, client, group) },
 	}))
 }

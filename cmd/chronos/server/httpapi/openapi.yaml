@@ -4022,6 +4022,7 @@ components:
       properties:
         attempts: { type: integer, format: int64 }
         lock_ms: { type: integer, format: int64 }
+        timeout_ms: { type: integer, format: int64, description: How long an attempt may take; absent without a limit }
         backoff_ms: { type: integer, format: int64, description: The wait before the first retry }
         backoff_factor: { type: number, format: double }
         backoff_max_ms: { type: integer, format: int64 }
@@ -4042,6 +4043,7 @@ components:
       required: [jobs]
       properties:
         lock_ms: { type: integer, format: int64, description: How long the jobs are locked; absent without jobs }
+        timeout_ms: { type: integer, format: int64, description: "How long these attempts may take; absent without a limit. Extensions are refused from a minute later" }
         results: { type: array, items: { $ref: "#/components/schemas/Settled" }, description: One for each receipt in complete }
         jobs:
           type: array
@@ -4055,6 +4057,7 @@ components:
               partition: { type: integer, format: int64 }
               offset: { type: integer, format: int64 }
               attempt: { type: integer, format: int64, description: "From 1, and at least 2 if a worker may have seen the job before" }
+              suspect: { type: boolean, description: "The job may have crashed its workers. Run one such job at a time in a process, and defer the others" }
               timestamp_ms: { type: integer, format: int64 }
               deadline_ms: { type: integer, format: int64 }
               id: { type: string, description: The schedule ID }
@@ -4086,7 +4089,7 @@ components:
         receipt: { type: string, description: Give either this or receipts }
         receipts: { type: array, maxItems: 1000, items: { type: string } }
         reason: { type: string, description: A reason of more than 2048 bytes loses its middle }
-        retry_in: { type: string, description: "The shortest time before the next attempt, with a unit, up to 24h. A longer backoff still applies" }
+        retry_in: { type: string, description: "The shortest time before the next attempt, with a unit, up to 3650d. A longer backoff still applies" }
         final: { type: boolean, description: Send the job to the dead letters at once }
     DeferJobs:
       type: object
@@ -4094,7 +4097,7 @@ components:
       properties:
         receipt: { type: string, description: Give either this or receipts }
         receipts: { type: array, maxItems: 1000, items: { type: string } }
-        in: { type: string, description: "A duration with a unit, up to 24h. The default is 0s" }
+        in: { type: string, description: "A duration with a unit, up to 3650d. The default is 0s" }
     SettledResult:
       type: string
       x-extensible-enum: [done, repeated, finished, lost, invalid, foreign, not_renewable]
@@ -4346,6 +4349,7 @@ components:
         rate: { type: string, description: "The most jobs that the group starts, such as 100/s" }
         concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs that all workers together hold }
         lock: { type: string, description: "How long a worker holds a job without renewing it, such as 5m" }
+        timeout: { type: string, description: "How long an attempt may take, such as 2m, or forever. A new queue has 12h" }
         fair: { type: boolean, description: Let the keys take turns; ordered implies it }
         key_rate: { type: string, description: The most jobs with one key that start in a partition }
         key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
@@ -4740,6 +4744,7 @@ components:
         rate: { type: string, description: "The most jobs that the group starts, such as 100/s" }
         concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs that all workers together hold }
         lock: { type: string, description: "How long a worker holds a job without renewing it, such as 5m" }
+        timeout: { type: string, description: "How long an attempt may take, such as 2m, or forever. A new queue has 12h" }
         fair: { type: boolean, description: Let the keys take turns; ordered implies it }
         key_rate: { type: string, description: The most jobs with one key that start in a partition }
         key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }

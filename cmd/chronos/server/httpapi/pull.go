@@ -35,9 +35,10 @@ const (
 
 // Received is the response to a poll.
 type Received struct {
-	Jobs    []ReceivedJob `json:"jobs"`
-	LockMs  int64         `json:"lock_ms,omitempty"`
-	Results []Settled     `json:"results,omitzero"` // for the receipts in complete
+	Jobs      []ReceivedJob `json:"jobs"`
+	LockMs    int64         `json:"lock_ms,omitempty"`
+	TimeoutMs int64         `json:"timeout_ms,omitempty"`
+	Results   []Settled     `json:"results,omitzero"` // for the receipts in complete
 }
 
 // ReceivedJob is one attempt of a job.
@@ -47,6 +48,7 @@ type ReceivedJob struct {
 	Partition   int32        `json:"partition"`
 	Offset      batch.Offset `json:"offset"`
 	Attempt     int16        `json:"attempt"`
+	IsSuspect   bool         `json:"suspect,omitempty"`
 	TimestampMs clock.UnixMs `json:"timestamp_ms"`
 	DeadlineMs  clock.UnixMs `json:"deadline_ms,omitempty"`
 	ID          *string      `json:"id,omitempty"` // the schedule ID
@@ -66,6 +68,7 @@ func receivedJobOf(j *pull.Job, receipts pull.Receipts) ReceivedJob {
 		Offset: j.Receipt.Offset, Attempt: j.Attempt, TimestampMs: j.Timestamp, DeadlineMs: j.Deadline,
 		ID: id.Text, IDBase64: id.Base64, Key: key.Text, KeyBase64: key.Base64,
 		Value: value.Text, ValueBase64: value.Base64, Headers: headersOf(j.Headers),
+		IsSuspect: j.IsSuspect,
 	}
 }
 
@@ -189,6 +192,7 @@ func receiveJobs(c *call) (any, error) {
 	}
 	out := &delivery{d: d, request: c.request.Context()}
 	out.Jobs, out.LockMs = make([]ReceivedJob, len(d.Jobs)), d.Lock.Milliseconds()
+	out.TimeoutMs = d.TimeLimit.Milliseconds()
 	if body.Complete != nil {
 		out.Results = completed.merge(d.Settled)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
@@ -100,8 +101,9 @@ func (s Settled) problem() error {
 	case resultForeign:
 		return problemf(kindForeignReceipt, "%v", pull.ErrForeignReceipt)
 	case resultLost:
-		return problemf(kindLockLost, "this attempt is over, because its lock has expired or it was "+
-			"settled in another way; nothing was changed. Extend the lock of a long job in time")
+		return problemf(kindLockLost, "this attempt is over, because its lock has expired, it was "+
+			"settled in another way, or it has passed the queue's timeout; nothing was changed. Extend "+
+			"the lock of a long job in time")
 	case resultNotRenewable:
 		return problemf(kindRefused,
 			"the group's locks cannot be extended; set its config share.renew.acknowledge.enable")
@@ -144,7 +146,7 @@ func failJobs(c *call) (any, error) {
 	if err := c.readPullBody(&body); err != nil {
 		return nil, err
 	}
-	after, err := retryDelay("retry_in", body.RetryIn)
+	after, err := c.retryDelay("retry_in", body.RetryIn)
 	action := pull.Settlement{Type: ledger.Release, Failure: &ledger.Failure{RetryAfter: after}}
 	switch {
 	case err != nil:
@@ -163,7 +165,7 @@ func deferJobs(c *call) (any, error) {
 	if err := c.readPullBody(&body); err != nil {
 		return nil, err
 	}
-	after, err := retryDelay("in", body.In)
+	after, err := c.retryDelay("in", body.In)
 	if err != nil {
 		return nil, err
 	}
@@ -172,15 +174,21 @@ func deferJobs(c *call) (any, error) {
 	})
 }
 
-func retryDelay(field string, s *span) (time.Duration, error) {
+// retryDelay refuses a delay that it cannot honour, because a shorter one would run the job early.
+func (c *call) retryDelay(field string, s *span) (time.Duration, error) {
 	if s == nil {
 		return 0, nil
 	}
-	if d := time.Duration(*s); d > ledger.RetryAfterMax {
-		return 0, invalidf("%s is %v, and the limit is %v; for a later time, enqueue the job again "+
-			"with a delay, and complete this one", field, d, ledger.RetryAfterMax)
+	const held = "The job is unchanged: send a shorter delay, or fail it as final"
+	d := time.Duration(*s)
+	if d > ledger.RetryAfterMax {
+		return 0, invalidf("%s is %s, and the limit is %s. %s", field, flagvalue.SpanText(d),
+			flagvalue.SpanText(ledger.RetryAfterMax), held)
 	}
-	return time.Duration(*s), nil
+	if err := c.Workers.CheckDelay(d); err != nil {
+		return 0, invalidf("%s is %s: %v. %s", field, flagvalue.SpanText(d), err, held)
+	}
+	return d, nil
 }
 
 // settle applies action to the jobs of a request. Like a Kafka worker's, it is not audited.

@@ -41,6 +41,8 @@ func (*endlessJobs) Topics(context.Context, string, []pull.WorkerID) ([]string, 
 
 func (*endlessJobs) IsIsolated() bool { return false }
 
+func (*endlessJobs) CheckDelay(time.Duration) error { return nil }
+
 func (*endlessJobs) HasPriorities(string) bool { return false }
 
 func (*endlessJobs) Leaders([]string) map[int32][]share.Partition {
@@ -113,7 +115,7 @@ func TestWorkersGetDistinctResults(t *testing.T) {
 		{"extend" + one, dispatch.Finished, 409, "problem:lock-lost"},
 		{"extend" + one, dispatch.NoRenewal, 409, "share.renew.acknowledge.enable"},
 		{`fail {"receipt":"RECEIPT","final":true,"retry_in":"1s"}`, "", 400, "is not retried"},
-		{`defer {"receipt":"RECEIPT","in":"2d"}`, "", 400, "the limit is 24h"},
+		{`defer {"receipt":"RECEIPT","in":"3651d"}`, "", 400, "the limit is 3650d"},
 	} {
 		backend.result = test.result
 		schema := "Settlement"

@@ -30,6 +30,7 @@ type RetryPolicy struct {
 	BackoffFactor float64 `json:"backoff_factor"`
 	BackoffMaxMs  int64   `json:"backoff_max_ms"`
 	BackoffJitter float64 `json:"backoff_jitter"`
+	TimeoutMs     int64   `json:"timeout_ms,omitempty"`
 }
 
 // ShareHistory has the recent counts of a group's jobs, oldest first.
@@ -97,7 +98,9 @@ func (c *call) addDetails(s *Share, d *queues.Description) {
 		source := ShareSource{Topic: topic, Scheduled: pending[topic]}
 		if p, ok := counts.Retries[topic]; ok && c.sees(acl.DescribeConfigs, acl.OfGroup(c.group())) &&
 			c.seesTopic(acl.DescribeConfigs, topic) {
-			source.Retry = &RetryPolicy{p.Attempts, p.LockMs, p.BackoffMs, p.Factor, p.MaxMs, p.Jitter}
+			source.Retry = &RetryPolicy{
+				p.Attempts, p.LockMs, p.BackoffMs, p.Factor, p.MaxMs, p.Jitter, p.TimeoutMs,
+			}
 		}
 		s.Sources, s.Jobs.Scheduled = append(s.Sources, source), s.Jobs.Scheduled+source.Scheduled
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -103,10 +104,10 @@ func (e *Endpoint) Handle(ctx context.Context, j *worker.Job) worker.Result {
 	body := io.Discard
 	if result.Status != kgo.AckAccept {
 		h, now := response.Header, e.o.Clock.Now()
-		body, result.RetryAfter = &result.Output, waitOf(h, "Retry-After", now)
+		body = &result.Output
+		result.RetryAfter, _ = waitOf(h, "Retry-After", now) // HTTP has an invalid one ignored.
 		if h.Get(deferHeader) != "" {
-			result.Status, result.Outage, result.IsPutOff = kgo.AckRelease, 0, true
-			result.RetryAfter = max(waitOf(h, deferHeader, now), deferMin)
+			result = deferral(result.Summary, h, now)
 		}
 	}
 	if response.ContentLength != 0 {
@@ -128,18 +129,35 @@ func (e *Endpoint) requestFor(j *worker.Job) *http.Request {
 	return r
 }
 
-// waitOf returns the wait that a header of a response asks for, or 0. A date counts from the
-// response's own Date if it has one, so that the clocks of the two machines need not agree.
-func waitOf(h http.Header, name string, now time.Time) time.Duration {
+// deferral returns the result of a response with deferHeader. An unreadable time rejects the job,
+// because any guess could run it early.
+func deferral(summary string, h http.Header, now time.Time) worker.Result {
+	wait, ok := waitOf(h, deferHeader, now)
+	if !ok {
+		summary += fmt.Sprintf(" with %s: %.40q; want seconds or an HTTP date", deferHeader,
+			h.Get(deferHeader))
+		return worker.Result{Status: kgo.AckReject, Summary: summary}
+	}
+	return worker.Result{
+		Status: kgo.AckRelease, Summary: summary, IsPutOff: true, RetryAfter: max(wait, deferMin),
+	}
+}
+
+// waitOf returns the wait that a header of a response asks for, if it is valid. A date counts from
+// the response's own Date if it has one, so that the clocks of the two machines need not agree.
+func waitOf(h http.Header, name string, now time.Time) (_ time.Duration, ok bool) {
 	text := h.Get(name)
 	var seconds float64
 	if strings.Trim(text, "0123456789.") == "" {
-		seconds, _ = strconv.ParseFloat(text, 64) // It gives 0 for bad syntax, and +Inf for an overflow.
+		var err error
+		seconds, err = strconv.ParseFloat(text, 64) // It gives +Inf for an overflow.
+		ok = !errors.Is(err, strconv.ErrSyntax)
 	} else if at, err := http.ParseTime(text); err == nil {
 		if date, err := http.ParseTime(h.Get("Date")); err == nil {
 			now = date
 		}
-		seconds = at.Sub(now).Seconds()
+		seconds, ok = at.Sub(now).Seconds(), true
 	}
-	return time.Duration(min(max(seconds, 0), ledger.RetryAfterMax.Seconds()) * float64(time.Second))
+	seconds = min(max(seconds, 0), ledger.RetryAfterMax.Seconds())
+	return time.Duration(seconds * float64(time.Second)), ok
 }

@@ -124,8 +124,21 @@ func TestFinalStatuses(t *testing.T) {
 	}
 }
 
+func TestAnUnreadableDeferralRejectsItsJob(t *testing.T) {
+	for _, value := range []string{"later", "3d", "-1", "1.2.3"} {
+		e := endpointOf(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("chronos-defer", value)
+			w.WriteHeader(http.StatusConflict)
+		})
+		got := e.Handle(t.Context(), newJob(""))
+		if got.Status != kgo.AckReject || got.IsPutOff || !strings.Contains(got.Summary, `"`+value+`"; want seconds`) {
+			t.Errorf("%q gives %+v", value, got)
+		}
+	}
+}
+
 func TestDeferHeader(t *testing.T) {
-	for value, want := range map[string]time.Duration{"90": 90 * time.Second, "0": deferMin, "later": deferMin} {
+	for value, want := range map[string]time.Duration{"90": 90 * time.Second, "0": deferMin, "259200": 72 * time.Hour} {
 		e := endpointOf(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("chronos-defer", value)
 			if r.ContentLength > 0 {
@@ -161,7 +174,7 @@ func TestRetryAfter(t *testing.T) {
 		{date(-time.Minute), date(-time.Hour), 59 * time.Minute},
 		{"Fri, 31 Dec 9999 23:59:59 GMT", "", ledger.RetryAfterMax},
 	} {
-		if got := waitOf(http.Header{"Wait": {c.value}, "Date": {c.date}}, "Wait", testTime); got != c.want {
+		if got, _ := waitOf(http.Header{"Wait": {c.value}, "Date": {c.date}}, "Wait", testTime); got != c.want {
 			t.Errorf("%+v gives %v", c, got)
 		}
 	}

@@ -59,7 +59,7 @@ def raising(error: BaseException) -> Callable[[Job], None]:
         (FinalError("no such user"), "dead", ["no such user"]),
         (RetryError("busy", "2h"), "retrying", ["busy"]),
         (Defer("1h"), "retrying", []),
-        (Defer("25h"), "retrying", ["the limit is 24h"]),
+        (Defer("3651d"), "retrying", ["the limit is 3650d"]),
     ],
 )
 def test_an_exception_decides(

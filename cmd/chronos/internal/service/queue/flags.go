@@ -21,7 +21,7 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// forever is the retention that Kafka writes as -1.
+	// forever is the retention or the timeout that a config writes as -1.
 	forever = -time.Millisecond
 	// backoffLimit and factorLimit are the server's limits, and partitionsLimit is Kafka's.
 	backoffLimit, factorLimit, partitionsLimit = 365 * day, 1000, 10_000
@@ -40,7 +40,7 @@ type options struct {
 	backoff, backoffMax  time.Duration
 	factor, jitter       float64
 	retention            time.Duration // of dead letters
-	lock                 time.Duration
+	lock, timeout        time.Duration
 	limits               Limits
 	replacesJobs, dryRun bool
 	// declared is the zero value unless the settings come from a file.
@@ -56,7 +56,7 @@ type options struct {
 func newOptions() *options {
 	return &options{
 		partitions: 6, attempts: 10, backoff: time.Second, factor: 3, backoffMax: time.Hour,
-		jitter: 0.2, retention: queues.LetterRetention,
+		jitter: 0.2, retention: queues.LetterRetention, timeout: metadata.TimeoutDefault,
 	}
 }
 
@@ -71,13 +71,16 @@ func (o *options) register(f *pflag.FlagSet) {
 		"attempts before a job is dead-lettered, within the server's bounds")
 	f.Var(flagvalue.Duration(&o.lock, time.Millisecond, day), "lock",
 		"how long a worker holds a job without renewing it (default: the server's, 30s)")
+	f.Var(orForever(&o.timeout, metadata.TimeoutMax, "from 1s to 365d, such as 2m or 12h"), "timeout",
+		"how long an attempt may take, or forever")
 	f.Var(flagvalue.Duration(&o.backoff, 0, backoffLimit), "backoff",
 		"wait before the first retry; 0 retries at once")
 	f.Var(number(&o.factor, 1, factorLimit), "backoff-factor", "growth of the wait with each attempt")
 	f.Var(flagvalue.Duration(&o.backoffMax, 0, backoffLimit), "backoff-max", "longest wait")
 	f.Var(number(&o.jitter, 0, 1), "backoff-jitter",
 		"random addition to each wait; 0.2 adds up to 20%")
-	f.Var(retention(&o.retention), "dead-letter-retention",
+	f.Var(orForever(&o.retention, 100*365*day, "of at least 1s, such as 12h or 90d"),
+		"dead-letter-retention",
 		"delete dead jobs after this time, or keep them forever (default: until redriven or dropped)")
 	f.Lookup("dead-letter-retention").DefValue = ""
 	for _, r := range o.limits.rows() {
@@ -102,8 +105,11 @@ func number(target *float64, lo, hi float64) *flagvalue.Value[float64] {
 	}
 }
 
-func retention(target *time.Duration) *flagvalue.Value[time.Duration] {
-	v := flagvalue.Duration(target, time.Second, 100*365*day)
+// orForever accepts forever, or a duration from a second to longest, which want describes.
+func orForever(
+	target *time.Duration, longest time.Duration, want string,
+) *flagvalue.Value[time.Duration] {
+	v := flagvalue.Duration(target, time.Second, longest)
 	parse := v.Parse
 	v.Parse = func(text string) (time.Duration, error) {
 		if text == "forever" || text == "-1" {
@@ -112,7 +118,7 @@ func retention(target *time.Duration) *flagvalue.Value[time.Duration] {
 		if d, err := parse(text); err == nil {
 			return d, nil
 		}
-		return 0, errors.New("want a duration of at least 1s, such as 12h or 90d, or forever")
+		return 0, fmt.Errorf("want a duration %s, or forever", want)
 	}
 	v.Format = flagvalue.SpanText
 	return v
@@ -165,6 +171,9 @@ func (o *options) check(name string) error {
 	}
 	if o.backoff%time.Millisecond != 0 || o.backoffMax%time.Millisecond != 0 {
 		return usage.Errorf("--backoff and --backoff-max must be whole milliseconds")
+	}
+	if o.timeout%time.Millisecond != 0 {
+		return usage.Errorf("--timeout must be whole milliseconds")
 	}
 	hasBackoff := !o.isChange || o.flags.Changed("backoff")
 	if hasBackoff && o.backoff > o.backoffMax && o.flags.Changed("backoff-max") {
@@ -243,7 +252,8 @@ func (o *options) groupSettings(deadLetterTopic string) []setting {
 		text, _ := r.text()
 		limits = append(limits, o.chosen(r.flag, r.config, strings.ToLower(text)))
 	}
-	limits = append(limits, o.chosen("lock", configLock, o.lock))
+	limits = append(limits, o.chosen("lock", configLock, o.lock),
+		o.chosen("timeout", metadata.ConfigShareTimeout, o.timeout))
 	limits = slices.DeleteFunc(limits, func(s setting) bool { return !s.isRequired })
 	return slices.Concat([]setting{
 		{name: metadata.ConfigShareOffsetReset, value: "earliest", isRequired: true},

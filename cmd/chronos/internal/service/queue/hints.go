@@ -12,7 +12,6 @@ func DeathHint(message, reason string) string {
 		return "a worker rejected the job, which ends its retries; Spring does that after any " +
 			"exception unless its recoverer is ShareConsumerRecordRecoverer.RELEASING" + unexplained
 	default:
-		return "the job's last attempt failed without a reason, or outlasted its lock, which Spring " +
-			"and librdkafka cannot extend" + unexplained
+		return "the job's last attempt failed without a reason, or its worker was lost" + unexplained
 	}
 }

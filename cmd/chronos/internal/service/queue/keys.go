@@ -16,7 +16,7 @@ var flagsOfConfigs = func() map[string]string {
 	all := map[string]string{
 		ConfigAttempts: "attempts", configLock: "lock", metadata.ConfigRetryBackoff: "backoff",
 		metadata.ConfigRetryFactor: "backoff-factor", metadata.ConfigRetryMax: "backoff-max",
-		metadata.ConfigRetryJitter: "backoff-jitter",
+		metadata.ConfigRetryJitter: "backoff-jitter", metadata.ConfigShareTimeout: "timeout",
 	}
 	for _, r := range new(Limits).rows() {
 		all[r.config] = r.flag
