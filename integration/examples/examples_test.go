@@ -35,13 +35,15 @@ type quickStart struct {
 	check    string             // command that checks the types, unless the compiler does
 	worker   string             // command that starts the HTTP worker, if the page has one
 	client   *appclients.Client // library that the worker needs
+	// isService means that the program runs until it is stopped.
+	isService bool
 }
 
 var quickStarts = []quickStart{
 	{
 		language: "java",
-		heading:  "Java", source: "src/main/java/example/QuickStart.java",
-		probe: "command -v javac && command -v mvn", debian: "default-jdk-headless maven",
+		heading:  "Java", source: "src/main/java/example/Reminders.java",
+		probe: "command -v javac && command -v mvn", debian: "default-jdk-headless maven", isService: true,
 	},
 	{
 		language: "python", heading: "Python", source: "quickstart.py", worker: "python3 worker.py",
@@ -53,7 +55,7 @@ var quickStarts = []quickStart{
 		probe: "command -v node && command -v npm", debian: "npm", client: appclients.Node,
 		check: "npm run check",
 	},
-	{language: "go", heading: "Go", source: "main.go", probe: "command -v go", debian: "golang"},
+	{language: "go", heading: "Go", source: "main.go", probe: "command -v go", debian: "golang", isService: true},
 }
 
 // colorReset is printed by Debian's Maven, even if the output is not a terminal.
@@ -99,14 +101,14 @@ func TestPageQuotesTheSource(t *testing.T) {
 func TestWorkQueuesShowsTheSpringWorker(t *testing.T) {
 	_, code, _ := strings.Cut(read(t, "docs/queues/kafka-workers.md"), "```java\n")
 	code, _, _ = strings.Cut(code, "```")
-	source := strings.ReplaceAll(read(t, "docs/examples/java/src/main/java/example/QuickStart.java"), "\n  ", "\n")
+	source := strings.ReplaceAll(read(t, "docs/examples/java/src/main/java/example/Reminders.java"), "\n  ", "\n")
 	if code == "" || !strings.Contains(source, code) {
 		t.Errorf("the page's code is not a part of the Java quick start:\n%s", code)
 	}
 }
 
 // TestQuickStarts runs each section's commands. It repeats the last block, which starts the program,
-// because a second run must print the same lines.
+// because a second run must print the same lines. A service runs once.
 func TestQuickStarts(t *testing.T) {
 	for _, q := range quickStarts {
 		t.Run(q.language, func(t *testing.T) {
@@ -116,8 +118,12 @@ func TestQuickStarts(t *testing.T) {
 			if len(blocks) == 0 {
 				t.Fatalf("%s has no console block", q.heading)
 			}
-			script, want := transcript(append(blocks, blocks[len(blocks)-1]))
 			server, dir := harness.Start(t, harness.Options{}), copyExample(t, q)
+			if q.isService {
+				testService(t, server, dir, blocks)
+				return
+			}
+			script, want := transcript(append(blocks, blocks[len(blocks)-1]))
 			if got := shell(t, server, dir, script); !matches(got, want) {
 				t.Errorf("the commands of %s printed\n%s\nwant\n%s", q.heading, got, want)
 			}
@@ -177,12 +183,24 @@ func copyExample(t *testing.T, q quickStart) string {
 // the script must succeed.
 func shell(t *testing.T, server *harness.Server, dir, script string) string {
 	t.Helper()
+	cmd := shellCommand(t, server, dir, script)
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s\nfailed: %v\n%s%s", script, err, out, &stderr)
+	}
+	return strings.ReplaceAll(string(out), colorReset, "")
+}
+
+func shellCommand(t *testing.T, server *harness.Server, dir, script string) *exec.Cmd {
+	t.Helper()
 	binary, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), scriptMax)
-	defer cancel()
+	t.Cleanup(cancel)
 	const prelude = `chronos() { "$CHRONOS" "$@" --bootstrap "$CHRONOS_BOOTSTRAP"; }` + "\n"
 	cmd := exec.CommandContext(ctx, "bash", "-ec", prelude+script)
 	cmd.Dir = dir
@@ -191,11 +209,5 @@ func shell(t *testing.T, server *harness.Server, dir, script string) string {
 	// A timeout kills the script's programs too.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s\nfailed: %v\n%s%s", script, err, out, &stderr)
-	}
-	return strings.ReplaceAll(string(out), colorReset, "")
+	return cmd
 }

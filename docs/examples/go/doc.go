@@ -1,3 +1,3 @@
-// Command go is the quick start for Go. It schedules, cancels and consumes records, and runs a
-// queue worker, with franz-go.
+// Command go is a reminder service with franz-go. It schedules and cancels a reminder, and sends
+// those that are due.
 package main
