@@ -1,4 +1,5 @@
 import asyncio
+import contextvars
 import itertools
 import json
 import logging
@@ -24,6 +25,7 @@ from chronosdb import (
     Defer,
     FinalError,
     InvalidError,
+    Job,
     NewJob,
     Queue,
     RetryError,
@@ -75,6 +77,33 @@ def test_instances_that_start_together_may_all_add_partitions(chronos: Server) -
     with ThreadPoolExecutor(8) as instances:
         for started in [instances.submit(mails.declare, partitions=4) for _ in range(8)]:
             started.result()
+
+
+def test_a_second_queue_cannot_overwrite_its_groups_settings(queue: Queue, server: Server) -> None:
+    with pytest.raises(InvalidError, match="queue config"):
+        server.client.queue(f"{queue.name}-other", group=queue.group).declare(backoff="1s")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_cancellation_reaches_the_successor(queue: Queue, server: Server, is_async: bool) -> None:
+    def step(job: Job) -> None:
+        if job.data == "paid":  # elsewhere, while this step runs
+            contextvars.Context().run(queue.cancel, "a")
+        elif job.data == "restarts":
+            queue.cancel("a")
+        jobs = NewJob("next", id="a", delay="1h"), NewJob("other", id="b", delay="1h")
+        dropped.append([added.cancelled for added in queue.add_many(jobs)])
+
+    async def step_async(job: Job) -> None:
+        step(job)
+
+    dropped: list[list[bool]] = []
+    for data, successors in ("paid", []), ("goes on", ["next"]), ("restarts", ["next"]):
+        queue.add(data, id="a")
+        assert queue.drain(step_async if is_async else step) == 1
+        server.advance("1h")
+        assert [job.data for job in drained(queue)] == [*successors, "other"]
+    assert dropped == [[True, False], [False, False], [False, False]]
 
 
 def test_priorities(server: Server) -> None:

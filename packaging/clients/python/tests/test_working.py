@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -59,7 +60,9 @@ def raising(error: BaseException) -> Callable[[Job], None]:
         (FinalError("no such user"), "dead", ["no such user"]),
         (RetryError("busy", "2h"), "retrying", ["busy"]),
         (Defer("1h"), "retrying", []),
-        (Defer("3651d"), "retrying", ["the limit is 3650d"]),
+        (RetryError("busy", timedelta(seconds=-1)), "retrying", ["busy"]),
+        (Defer("3651d"), "dead", ["the limit is"]),
+        (RetryError("busy", "soon"), "dead", ["soon", "busy"]),
     ],
 )
 def test_an_exception_decides(
@@ -79,12 +82,21 @@ def test_delays_and_attempts(chronos: Server) -> None:
     queue = chronos.client.queue("mails")
     queue.declare(attempts=2)
     queue.add(1)
-    for error in Defer("1h"), RetryError("busy", "1h"):
+    for error in Defer("90d"), RetryError("busy", timedelta(days=90)):
         assert queue.drain(raising(error)) == 1
-        chronos.advance("59m")
+        chronos.advance("89d23h59m")
         assert drained(queue) == []
         chronos.advance("2m")
     assert len(drained(queue)) == 1
+
+
+def test_a_delay_without_a_unit_brings_no_early_retry(queue: Queue) -> None:
+    def decline(_: Job) -> None:
+        raise RetryError("declined", "3")
+
+    queue.add(1, id="a")
+    assert isinstance(failed(queue, decline), InvalidError)
+    until(lambda: status(queue, "a").state == "dead")
 
 
 def test_a_value_that_is_not_json_fails_only_its_job(queue: Queue) -> None:

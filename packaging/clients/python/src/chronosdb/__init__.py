@@ -7,6 +7,7 @@ from ._errors import (
     ConfigError,
     InvalidError,
     NotFoundError,
+    StuckError,
     UnavailableError,
 )
 from ._handlers import Handle
@@ -40,6 +41,7 @@ __all__ = [
     "Queue",
     "QueueSettings",
     "RetryError",
+    "StuckError",
     "UnavailableError",
     "Worker",
 ]

@@ -12,7 +12,7 @@ from . import _outbox
 from ._base import BaseClient, BaseQueue, Batch, State, only, record_of
 from ._handlers import Around, Handle, Handler
 from ._outbox import Transaction
-from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record, cancel_record
+from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
 from ._sender import Result
 from ._signals import require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
@@ -87,19 +87,19 @@ class AsyncQueue(BaseQueue):
     async def add(
         self, data: object, *, tx: Transaction | None = None, **options: Unpack[JobOptions]
     ) -> Added:
-        record = record_of(NewJob(data, **options), is_for_outbox=tx is not None)
+        record = record_of(self.name, NewJob(data, **options), is_for_outbox=tx is not None)
         return only(*await self._send([record], tx))
 
     async def add_many(
         self, jobs: Iterable[NewJob], *, tx: Transaction | None = None
     ) -> list[Added]:
-        batch = Batch(jobs, is_for_outbox=tx is not None)
+        batch = Batch(self.name, jobs, is_for_outbox=tx is not None)
         return batch.outcome(await self._send(batch.records, tx) if batch.records else [])
 
     async def cancel(
         self, id: str, *, idempotency_key: str | None = None, tx: Transaction | None = None
     ) -> None:
-        only(*await self._send([cancel_record(id, idempotency_key)], tx))
+        only(*await self._send([self._cancellation(id, idempotency_key)], tx))
 
     async def get(self, id: str) -> JobStatus | None:
         return await self._client._call(partial(self._get, id))

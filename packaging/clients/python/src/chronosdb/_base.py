@@ -8,7 +8,7 @@ from functools import partial
 from typing import Unpack
 from urllib.parse import urlencode
 
-from . import _records
+from . import _chain, _records
 from ._errors import ChronosError, InvalidError
 from ._handlers import Around, Caller, Handle, Handler
 from ._http import Http, queue_path
@@ -81,8 +81,11 @@ class BaseClient:
 class Batch:
     """The jobs of one `add_many`. `records` has the valid ones."""
 
-    def __init__(self, jobs: Iterable[NewJob], *, is_for_outbox: bool) -> None:
-        self._all = [_records.job_record(job, is_for_outbox=is_for_outbox) for job in jobs]
+    def __init__(self, queue: str, jobs: Iterable[NewJob], *, is_for_outbox: bool) -> None:
+        parent_of = partial(_chain.parent_of, queue)
+        self._all = [
+            _records.job_record(job, parent_of, is_for_outbox=is_for_outbox) for job in jobs
+        ]
         self.records = [one for one in self._all if isinstance(one, Record)]
         for index, one in enumerate(self._all if is_for_outbox else ()):
             if isinstance(one, InvalidError):
@@ -107,8 +110,8 @@ def only(result: Result) -> Added:
     return result
 
 
-def record_of(job: NewJob, *, is_for_outbox: bool) -> Record:
-    record = _records.job_record(job, is_for_outbox=is_for_outbox)
+def record_of(queue: str, job: NewJob, *, is_for_outbox: bool) -> Record:
+    record = _records.job_record(job, partial(_chain.parent_of, queue), is_for_outbox=is_for_outbox)
     if isinstance(record, InvalidError):
         raise record
     return record
@@ -130,6 +133,11 @@ class BaseQueue:
 
     def _handle_group(self, handler: Handler, concurrency: int) -> Handle:
         return Handle(self._client, self.group, None, handler, concurrency)
+
+    def _cancellation(self, id: str, idempotency_key: str | None) -> Record:
+        record = _records.cancel_record(id, idempotency_key)
+        _chain.note_cancellation(self.name, id)
+        return record
 
     def _declare(self, settings: QueueSettings, began: float | None = None) -> None:
         http, priorities = self._client._states.get().http, settings.get("priorities")

@@ -33,3 +33,7 @@ class NotFoundError(ChronosError):
 
 class UnavailableError(ChronosError):
     """No server has completed the call in time. It may or may not have taken effect."""
+
+
+class StuckError(ChronosError):
+    """A handler has ignored its time limit, so its worker has ended. Let the process end too."""

@@ -4,19 +4,27 @@ import asyncio
 import math
 import threading
 import time
+import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
 
 from ._connection import Line
-from ._errors import AuthError, ChronosError, InvalidError, NotFoundError, UnavailableError
-from ._handlers import Attempt, Handle, is_verdict, settlement_of
+from ._errors import (
+    AuthError,
+    ChronosError,
+    InvalidError,
+    NotFoundError,
+    StuckError,
+    UnavailableError,
+)
+from ._handlers import Attempt, Handle, is_verdict, settlement_of, shorten
 from ._http import Backoff, queue_path
 from ._job import Defer
 from ._locks import JOBS_MAX, Locks
 from ._records import Json
 from ._settings import log
 from ._shift import Shift
-from ._threads import Threads
+from ._threads import PerProcess, Threads
 from ._values import encode
 
 # All times are seconds.
@@ -24,7 +32,11 @@ _IDLE_WAIT = 20
 _BUSY_WAIT = 1  # of a poll with completions, whose results come only when it ends
 _POLL_MARGIN = 5
 _AT_EXIT = 2.0  # for the last request of a process
+_STUCK_AFTER = 10.0  # past the time limit
 _DECLINED = {"in": "5s"}  # the deferral of a job that this worker must not start
+
+# The job that runs as a suspect holds it. A crash ends all workers of a process, so they share it.
+_suspects_turn = PerProcess(lambda: threading.Lock())
 
 
 class Group:
@@ -52,7 +64,34 @@ class Group:
     # The supervisor calls these with the lock.
 
     def tend(self, now: float) -> float:
-        return self._locks.tend(self.running.values(), now)
+        """Acts on the locks and the time limits, and returns when it must be called again."""
+        limits = [self._enforce_limit(attempt, now) for attempt in list(self.running.values())]
+        return min([self._locks.tend(self.running.values(), now), *limits])
+
+    def _enforce_limit(self, attempt: Attempt, now: float) -> float:
+        if now < attempt.limit_at:
+            return attempt.limit_at
+        attempt.stop("timeout")
+        if not attempt.has_begun:
+            self._finish(attempt)
+        elif now < attempt.limit_at + _STUCK_AFTER:
+            return attempt.limit_at + _STUCK_AFTER
+        elif not attempt.is_stuck and not self._shift.has_ended:
+            attempt.is_stuck = True
+            what = f"the handler of {attempt.job!r} ignores its time limit of {attempt.timeout:g} s"
+            advice = "give its calls timeouts, and call job.check() between them"
+            self._shift.stop(StuckError(f"{what}; {advice}"))
+            log.error("%s, so the worker shuts down; it is here:\n%s", what, attempt.stack())
+        return math.inf
+
+    def fail_stuck_jobs(self) -> None:
+        """Comes last in a shutdown, so that the process can end before their retries."""
+        for attempt in self.running.values():
+            if attempt.is_stuck and attempt.is_locked:
+                attempt.is_locked = False
+                self._taken += 1  # The handler never frees its slot, but the report does.
+                reason = f"{_limit_reason(attempt)}, and is stuck here:\n{attempt.stack()}"
+                self._settle(attempt, "fail", {"reason": shorten(reason)})
 
     def hang_up(self, how: int) -> None:
         self.line.hang_up(how)
@@ -164,11 +203,15 @@ class Group:
         handles, fallback = self._handles, self._handles.get(None)
         batch = [Attempt(job, handles.get(job["topic"], fallback)) for job in response["jobs"]]
         lock = self._locks.duration = response["lock_ms"] / 1000
-        is_late = time.monotonic() - sent > lock / 3
+        arrived, timeout = time.monotonic(), response.get("timeout_ms", math.inf) / 1000
+        is_late = arrived - sent > lock / 3
         with self._shift.lock:
             self._taken += len(batch)
             batch = [attempt for attempt in batch if self._accept(attempt)]
-            self._locks.hold(batch, time.monotonic() if is_late else sent)
+            self._locks.hold(batch, arrived if is_late else sent)
+            for attempt in batch:
+                attempt.timeout, attempt.limit_at = timeout, arrived + timeout
+            self._shift.wake_by(arrived + timeout)
         if is_late:
             # The locks began at some time during the poll. If this process was frozen since,
             # another worker may have finished the jobs.
@@ -180,13 +223,18 @@ class Group:
             self._settle(attempt, "defer", {})
         elif attempt.handle is None:
             self._decline_stranger(attempt)
-        elif attempt.position in self.running:  # An attempt that has lost its lock runs on.
+        elif not self._takes_turn(attempt):
             self._settle(attempt, "defer", _DECLINED)
         else:
             self.running[attempt.position] = attempt
             self._shift.count += 1
             return True
         return False
+
+    def _takes_turn(self, attempt: Attempt) -> bool:
+        if attempt.position in self.running:  # An attempt that has lost its lock runs on.
+            return False
+        return not attempt.is_suspect or _suspects_turn.get().acquire(blocking=False)
 
     def _decline_stranger(self, attempt: Attempt) -> None:
         topic = attempt.job.topic
@@ -249,9 +297,14 @@ class Group:
         if self.running.get(attempt.position) is not attempt:
             return  # It was returned before it could begin.
         del self.running[attempt.position]
+        attempt.job._parent = None
+        if attempt.is_suspect:
+            _suspects_turn.get().release()
         was_locked, attempt.is_locked = attempt.is_locked, False
         if not was_locked:
             self._free()
+        elif attempt.job.stop_reason == "timeout" and attempt.has_begun:
+            self._report_in_slot(partial(self._report_timeout, attempt))
         elif attempt.job.stop_reason:  # The handler may have returned with half of its work done.
             self._settle(attempt, "defer", {})
         elif attempt.error is not None:
@@ -314,10 +367,21 @@ class Group:
         route, fields = settlement_of(error)
         try:
             self._report([attempt], route, fields)
-        except InvalidError as refusal:  # The handler has asked for a delay that is not allowed.
-            log.warning("%r has failed: %s", attempt.job, refusal)
-            self._report([attempt], "fail", {"reason": f"{refusal}\n{fields.get('reason', '')}"})
+        except InvalidError as refusal:  # Without its delay, the job would run again too early.
+            log.warning("%r has failed for good: %s", attempt.job, refusal)
+            reason = f"{refusal}\n{fields.get('reason', '')}"
+            self._report([attempt], "fail", {"reason": reason, "final": True})
         if self._shift.drains and not is_verdict(error):
+            self._shift.stop(error)
+
+    def _report_timeout(self, attempt: Attempt) -> None:
+        reason = _limit_reason(attempt)
+        log.warning("%r has failed: %s", attempt.job, reason, exc_info=attempt.error)
+        where = traceback.format_exception(attempt.error) if attempt.error else []
+        self._report([attempt], "fail", {"reason": shorten(f"{reason}\n{''.join(where)}".strip())})
+        if self._shift.drains:
+            error = TimeoutError(f"{attempt.job!r} has reached its {reason}")
+            error.__cause__ = attempt.error
             self._shift.stop(error)
 
     def _report(self, attempts: list[Attempt], route: str, fields: Json) -> None:
@@ -335,6 +399,10 @@ class Group:
                 raise
             if not self._shift.has_ended:  # The shutdown has warned of it.
                 log.warning("%s: %s has failed, so its jobs run again: %s", self.name, route, error)
+
+
+def _limit_reason(attempt: Attempt) -> str:
+    return f"time limit: the handler has run for more than {attempt.timeout:g} s"
 
 
 def _warn_of_lost(attempts: list[Attempt], response: Json) -> None:

@@ -5,12 +5,15 @@ import contextlib
 import contextvars
 import inspect
 import math
+import sys
+import threading
 import traceback
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
+from . import _chain
 from ._errors import InvalidError
 from ._job import Defer, FinalError, Job, RetryError, StopReason
 from ._records import Json
@@ -52,14 +55,29 @@ class Attempt:
         self.position, self.handle = (job.topic, job.partition, job.offset), handle
         self.is_locked = True  # The worker still holds the lock, and renews it.
         self.expiry = self.renew_at = math.inf
-        self.has_begun = False
+        self.is_suspect: bool = fields.get("suspect", False)  # It may have crashed a worker.
+        self.timeout = self.limit_at = math.inf
+        self.has_begun = self.is_stuck = False
+        self._thread = 0
         self.error: BaseException | None = None
         self.task: asyncio.Task[Any] | None = None  # set while the handler's coroutine runs
 
     def begin(self) -> None:
         # With the reverse order in `stop`, no handler begins after a stop that has not seen it.
-        self.has_begun = True
+        self.has_begun, self._thread = True, threading.get_ident()
         self.job.check()
+        _chain.running.set(self.job)
+
+    def stack(self) -> str:
+        """Shows where the running handler is."""
+        frames = []
+        step: Any = self.task and self.task.get_coro()
+        while (frame := getattr(step, "cr_frame", None)) and not step.cr_running:
+            frames.append((frame, frame.f_lineno))
+            step = step.cr_await
+        if not frames and (frame := sys._current_frames().get(self._thread)):
+            frames = list(traceback.walk_stack(frame))[::-1]
+        return "".join(traceback.StackSummary.extract(iter(frames)).format())
 
     def stop(self, reason: StopReason) -> None:
         if not self.job.stop_reason:
@@ -167,7 +185,9 @@ def _has_yield(function: object) -> bool:
 
 def is_verdict(error: BaseException) -> bool:
     """Reports whether a handler has raised the error on purpose."""
-    return isinstance(error, Defer | FinalError | RetryError)
+    return isinstance(error, Defer | FinalError | RetryError) and not isinstance(
+        error, InvalidError
+    )
 
 
 def settlement_of(error: BaseException) -> tuple[str, Json]:
@@ -183,11 +203,16 @@ def settlement_of(error: BaseException) -> tuple[str, Json]:
 
 
 def _reason_of(error: BaseException) -> str:
-    """Returns the exception and then its traceback, without the middle of a long one."""
+    """Returns the exception and then its traceback."""
     frames = error.__traceback__ and error.__traceback__.tb_next  # The first is this module's.
     summary = traceback.format_exception_only(error)[0].strip()
     whole = "".join(traceback.format_exception(type(error), error, frames)).strip()
-    text = f"{summary}\n{whole}".encode(errors="backslashreplace")
+    return shorten(f"{summary}\n{whole}")
+
+
+def shorten(reason: str) -> str:
+    """Leaves out the middle of a long reason."""
+    text = reason.encode(errors="backslashreplace")
     if len(text) > _REASON_BYTES_MAX:
         gap, head = b"\n...\n", _REASON_BYTES_MAX // 4
         text = text[:head] + gap + text[head + len(gap) - _REASON_BYTES_MAX :]

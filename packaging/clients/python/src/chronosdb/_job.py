@@ -5,14 +5,28 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Any, Literal, TypeAlias
 
+from ._errors import InvalidError
 from ._records import Duration, Json, decode_field, duration_text, seconds_of, time_of
 from ._values import decode
 
-StopReason: TypeAlias = Literal["lost", "cancelled", "shutdown"]
+StopReason: TypeAlias = Literal["lost", "cancelled", "timeout", "shutdown"]
 
 
 class FinalError(Exception):
     """Fails the job for good, so that it goes to the dead letters at once."""
+
+
+class _InvalidDelayError(InvalidError, FinalError):
+    """As an ordinary failure, it would let the job run again sooner than its handler has asked."""
+
+
+def _delay_text(delay: Duration) -> str:
+    try:
+        # A time that has just passed gives a negative difference.
+        is_past = isinstance(delay, timedelta) and delay < timedelta(0)
+        return duration_text("delay", timedelta(0) if is_past else delay)
+    except InvalidError as error:
+        raise _InvalidDelayError(*error.args) from None
 
 
 class RetryError(Exception):
@@ -20,17 +34,17 @@ class RetryError(Exception):
 
     def __init__(self, reason: str, delay: Duration) -> None:
         super().__init__(reason)
-        self.delay = duration_text("delay", delay)
+        self.delay = _delay_text(delay)
 
     def __reduce__(self) -> tuple[object, ...]:  # Pickling would pass only the reason.
         return type(self), (*self.args, self.delay), self.__dict__
 
 
 class Defer(Exception):
-    """Puts the job off for up to 24 hours, and uses no attempt."""
+    """Puts the job off, and uses no attempt."""
 
     def __init__(self, delay: Duration) -> None:
-        self.delay = duration_text("delay", delay)
+        self.delay = _delay_text(delay)
         super().__init__(self.delay)
 
 
@@ -41,14 +55,15 @@ class JobStopped(BaseException):
 class Job:
     """One attempt of a job.
 
-    The job must stop if its lock is lost, if it is cancelled, or if a stopping worker's grace
-    period ends. The worker then cancels an `async` handler. It cannot stop a thread, so any other
-    handler that takes long should call `check` or `sleep` between its steps.
+    The job must stop if its lock is lost, if it is cancelled, at its queue's `timeout`, or if a
+    stopping worker's grace period ends. The worker then cancels an `async` handler. It cannot stop
+    a thread, so any other handler that takes long should call `check` or `sleep` between its steps.
     """
 
     def __init__(self, fields: Json) -> None:
         self._fields = fields
         self._sleepers: list[threading.Event] = []
+        self._parent: str | None = fields.get("parent")  # until the attempt ends
         self.topic: str = fields["topic"]
         self.partition: int = fields["partition"]
         self.offset: int = fields["offset"]

@@ -3,7 +3,7 @@
 import base64
 import re
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from types import MappingProxyType
@@ -59,6 +59,8 @@ class QueueSettings(TypedDict, total=False):
     backoff_jitter: float
     """Lengthens a retry's wait at random by up to this share. The default is 0.2; tests want 0."""
     lock: Duration
+    timeout: Duration
+    """Limits an attempt, in real time. The default is 12 hours, and "forever" means no limit."""
     dead_letter_retention: Duration
     unique: bool
     ordered: bool
@@ -83,7 +85,7 @@ _SCHEDULE_FIELDS = {
 }
 _DURATIONS = {
     *("delay", "jitter", "every", "max_lateness"),
-    *("backoff", "backoff_max", "lock", "dead_letter_retention"),
+    *("backoff", "backoff_max", "lock", "timeout", "dead_letter_retention"),
 }
 
 
@@ -115,11 +117,14 @@ class Added:
     """The first due time of a scheduled job. It is `None` with `tx`, or after a lost response."""
     duplicate: bool
     """The queue already had the given `idempotency_key`, from an earlier call or a retry."""
+    cancelled: bool = False
+    """A handler has added the job under its own ID, and it is dropped because that is cancelled."""
 
     @classmethod
     def _of(cls, receipt: Json, record: "Record") -> Self:
         # A duplicate of a random key means that an earlier attempt of this call has succeeded.
-        return cls(time_of(receipt.get("due_ms")), receipt["duplicate"] and record.has_own_key)
+        is_duplicate = receipt["duplicate"] and record.has_own_key
+        return cls(time_of(receipt.get("due_ms")), is_duplicate, receipt.get("cancelled", False))
 
 
 class BatchError(ChronosError):
@@ -160,7 +165,9 @@ def check_names(options: Mapping[str, object], shape: type, kind: type[ChronosEr
         raise kind(f"unknown option {min(unknown)}; the options are {known}")
 
 
-def job_record(job: NewJob, *, is_for_outbox: bool = False) -> Record | InvalidError:
+def job_record(
+    job: NewJob, parent_of: Callable[[str], str | None], *, is_for_outbox: bool
+) -> Record | InvalidError:
     if not isinstance(job, NewJob):
         return InvalidError(f"add_many has got a {type(job).__name__}; give NewJob(data, ...)")
     if isinstance(job._fields, InvalidError):
@@ -170,7 +177,10 @@ def job_record(job: NewJob, *, is_for_outbox: bool = False) -> Record | InvalidE
             _check_unattended(job.options)
         except InvalidError as error:
             return error
-    return _record(job._fields, job._options.get("id"))
+    fields, id = job._fields, job._options.get("id")
+    if id is not None and (parent := parent_of(id)):
+        fields = fields | {"schedule": fields["schedule"] | {"parent": parent}}
+    return _record(fields, id)
 
 
 def cancel_record(id: str, idempotency_key: str | None) -> Record:
@@ -250,32 +260,11 @@ def priority_list(priorities: Sequence[str] | Mapping[str, int]) -> list[Json]:
 
 
 def status_of(history: Json) -> JobStatus | None:
-    if not history["topics"] or _has_only_misses(history["topics"][0]):
-        return (
-            JobStatus("unknown", history["summary"], None, None) if history["incomplete"] else None
-        )
-    topic = history["topics"][0]
-    failures = _current_job(topic).get("failures")
-    last: Json = failures[-1] if failures else {}
-    due = min((record["due_ms"] for record in topic["pending"]), default=None)
-    reason = last.get("reason", last.get("description"))
-    return JobStatus(topic["fate"], topic["summary"], time_of(due), reason)
-
-
-def _has_only_misses(topic: Json) -> bool:
-    """A cancellation leaves an event even if no job has ever had its ID."""
-    are_misses = all(event["type"] == "cancel_missed" for event in topic["events"])
-    return are_misses and topic["fate"] == "unknown" and not topic.get("truncated")
-
-
-def _current_job(topic: Json) -> Json:
-    """Returns the job that the state describes. The history also has earlier jobs with the ID."""
-    jobs: list[Json] = [job for queue in topic["queues"] for job in queue["jobs"]]
-    if in_state := [job for job in jobs if job["state"] == topic["fate"]]:
-        return in_state[-1]
-    steps = [event for event in topic["events"] if event["type"] in ("accepted", "delivered")]
-    is_undelivered = steps and steps[-1]["type"] == "accepted" and not steps[-1].get("recurring")
-    return jobs[-1] if jobs and not is_undelivered else {}
+    for topic in history["topics"]:
+        if topic.get("known", True):
+            due = time_of(topic.get("next_due_ms"))
+            return JobStatus(topic["fate"], topic["summary"], due, topic.get("last_failure"))
+    return JobStatus("unknown", history["summary"], None, None) if history["incomplete"] else None
 
 
 def decode_field(fields: Json, name: str) -> str | bytes | None:

@@ -8,7 +8,7 @@ from . import _outbox
 from ._base import BaseClient, BaseQueue, Batch, only, record_of
 from ._handlers import Around, Handle, Handler
 from ._outbox import Transaction
-from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record, cancel_record
+from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
 from ._sender import Result
 from ._signals import require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
@@ -39,7 +39,8 @@ class Client(BaseClient):
 
         A plain handler runs in a thread, and an `async` one on an event loop. A return completes
         the job, and an exception fails the attempt. `around(job)` returns a context manager,
-        inside which the handler runs.
+        inside which the handler runs. The call raises `StuckError` if a handler still runs 10 s
+        after its queue's `timeout`.
         """
         require_main_thread()
         supervisor = self._supervisor(handles, around, grace, None)
@@ -84,12 +85,12 @@ class Queue(BaseQueue):
         self, data: object, *, tx: Transaction | None = None, **options: Unpack[JobOptions]
     ) -> Added:
         """Adds a job, and returns once it is durable. Bytes are stored as they are, else JSON."""
-        record = record_of(NewJob(data, **options), is_for_outbox=tx is not None)
+        record = record_of(self.name, NewJob(data, **options), is_for_outbox=tx is not None)
         return only(*self._send([record], tx))
 
     def add_many(self, jobs: Iterable[NewJob], *, tx: Transaction | None = None) -> list[Added]:
         """Adds jobs in order. Without `tx`, some may fail: `BatchError` says which are stored."""
-        batch = Batch(jobs, is_for_outbox=tx is not None)
+        batch = Batch(self.name, jobs, is_for_outbox=tx is not None)
         return batch.outcome(self._send(batch.records, tx) if batch.records else [])
 
     def cancel(
@@ -99,7 +100,7 @@ class Queue(BaseQueue):
 
         A later call with the same `idempotency_key` has no effect.
         """
-        only(*self._send([cancel_record(id, idempotency_key)], tx))
+        only(*self._send([self._cancellation(id, idempotency_key)], tx))
 
     def get(self, id: str) -> JobStatus | None:
         """Looks a job up by its ID. By default, the result is `None` from 7 days after its end."""

@@ -110,12 +110,16 @@ class Supervisor:
         for group in groups:
             group.hang_up(socket.SHUT_RDWR)
         grace = grace_end - time.monotonic()
-        self._until(lambda: not self._running() or self.shift.is_hurried, grace)
+        self._until(
+            lambda: self.shift.is_hurried or all(a.is_stuck for a in self._running()), grace
+        )
         for group in groups:
             group.stop_jobs()
         # A poll that has been cut off still has to pass on the completions that it has carried.
         self._until(lambda: not any(g.running or g.is_polling for g in groups), _UNWIND)
-        for attempt in self._running():
+        for group in groups:
+            group.fail_stuck_jobs()
+        for attempt in (one for one in self._running() if one.is_locked):
             advice = "the job stays locked until it ends; call job.check() there"
             log.warning("the handler of %r runs on after the shutdown, and %s", attempt.job, advice)
         if not self._until(lambda: all(group.has_reported() for group in groups), _LAST_REPORTS):
