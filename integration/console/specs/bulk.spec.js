@@ -25,6 +25,7 @@ test('a bulk change counts first, and changes each match once', async ({ page, s
     await expect(fact(dialog, 'ID starts with')).toHaveText('a-');
     await expect(fact(dialog, 'Due before')).toContainText(`16 Jan ${year} 12:00:00`);
     await dialog.getByLabel('Or at').fill(`${year}-01-15T13:00`);
+    await button(dialog, 'Preview').click();
     await button(dialog, 'Move 2,300 records').click();
     await expect(report(page)).toHaveText(/^Moved 2,300 records\.\s*Dismiss$/);
     expect(await dueTimes('a-')).toEqual({ count: 2300, dues: [noon + hour] });
@@ -35,6 +36,7 @@ test('a bulk change counts first, and changes each match once', async ({ page, s
     const start = Date.now();
     await button(page, 'Move all').click();
     await dialog.getByLabel('Delay', { exact: true }).fill('2d');
+    await button(dialog, 'Preview').click();
     await button(dialog, 'Move 2,300 records').click();
     await expect(dialog).toBeHidden();
     const { count, dues } = await dueTimes('a-');
@@ -44,8 +46,9 @@ test('a bulk change counts first, and changes each match once', async ({ page, s
   });
 
   await test.step('Close stops a change after the request that is under way', async () => {
-    const { arrived, release } = await s.hold(page, /schedules\/cancel/);
     await button(page, 'Cancel all').click();
+    await dialog.waitFor();
+    const { arrived, release } = await s.hold(page, /schedules\/cancel/);
     await button(dialog, 'Cancel 2,300 records').click();
     await arrived;
     await button(dialog, 'Close').click();
@@ -73,14 +76,16 @@ test('a bulk change counts first, and changes each match once', async ({ page, s
 
   await test.step('a slow count opens one dialog, and none on another page', async () => {
     await s.visit(page, '#/pending?topic=mails');
-    const counts = await s.hold(page, /schedules\/matches/);
+    const counts = await s.hold(page, /schedules\/cancel/);
     await button(page, 'Cancel all').click();
     await counts.arrived;
     await s.visit(page, '#/pending?topic=orders');
     await button(page, 'Move all').dblclick();
+    const counted = page.waitForResponse(/schedules\/cancel/);
     counts.release();
-    await expect(page.getByRole('dialog', { name: 'Move 1 record?' })).toBeVisible();
+    await counted;
     await dialog.getByLabel('Or at').fill(`${year}-01-15T12:00`);
+    await button(dialog, 'Preview').click();
     await button(dialog, 'Move 1 record').click();
     await expect(report(page)).toContainText('already had this due time');
     await expect(dialog).toHaveCount(0);

@@ -63,11 +63,11 @@ test('each broker shows the whole cluster, and the loss of a broker', async ({ p
   await ui.visit(page, '#/topics/frail');
   await expect(ui.card(page, 'Records')).toContainText('1 partition cannot be read');
   await ui.visit(page, '#/groups/billing');
-  await expect(ui.fact(page, 'Lag')).toContainText('at least 0');
+  await expect(ui.fact(page, 'Lag')).toContainText('unknown');
   await ui.visit(page, '#/queues');
-  await expect(ui.rows(page)).toContainText(['at least 0']);
+  await expect(ui.rows(page)).toContainText(['unknown']);
   await ui.link(page, 'frail').click();
-  await expect(ui.tab(page, 'Ready')).toContainText('at least 0');
+  await expect(ui.tab(page, 'Ready')).toContainText('unknown');
   await expect(ui.card(page, 'Jobs')).toContainText('no leader');
 });
 

@@ -26,7 +26,7 @@ test('a group shows its lag, and is reset only after a preview', async ({ page, 
 
   await test.step('a preview changes nothing', async () => {
     await preview({});
-    await expect(dialog).toContainText('read 8 records again, and skip 0 records');
+    await expect(dialog).toContainText('read at most 8 records again, and skip 0 records');
     await expect(dialog.getByRole('cell')).toHaveText('orders 0 4 0 orders 1 4 0'.split(' '));
     await ui.confirm(page, 'Close');
     expect(await offsets()).toEqual([4, 4]);
@@ -36,7 +36,6 @@ test('a group shows its lag, and is reset only after a preview', async ({ page, 
     await seedTopic(server, 'refunds', 1, 3);
     await preview({ Topic: 'refunds', 'Reset to': { option: 'The end' } });
     await expect(dialog).toContainText('leaves out 1 partition without a committed offset');
-    await expect(dialog).toContainText('also skip the records that arrive');
     await ui.confirm(page, 'Close');
   });
 
@@ -59,7 +58,7 @@ test('a group shows its lag, and is reset only after a preview', async ({ page, 
     await ui.confirm(page, 'Reset 1 partition');
     expect(await offsets()).toEqual([4, 7]);
     await preview({ 'Reset to': { option: 'The end' } });
-    await expect(dialog).toContainText('read 0 records again, and skip 8 records');
+    await expect(dialog).toContainText('read 0 records again, and skip at most 8 records');
     await ui.confirm(page, 'Reset 2 partitions');
     expect(await offsets()).toEqual([10, 9]);
     await expect(ui.fact(page, 'Lag')).toHaveText(/^0 /);

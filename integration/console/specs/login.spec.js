@@ -1,4 +1,4 @@
-// Logins through a load balancer, with an identity provider, and behind a proxy's own login.
+// Logins with an identity provider, a token and a client certificate, and behind proxies.
 
 import fs from 'node:fs';
 import { expect, expectAccessible, open, test } from '../support/fixtures.js';
@@ -158,6 +158,100 @@ test('logins hold at three brokers behind a round-robin proxy', async ({
   expect(audit).not.toContain(provider.secret);
   proxy.close();
   provider.close();
+});
+
+/**
+ * Checks that a user who may read the topic invoices is logged in, and has no other right.
+ * @param {Page} page
+ * @param {string} user
+ */
+async function expectReader(page, user) {
+  await expect(page.locator('.account')).toContainText(user);
+  await expect(ui.rows(page)).toHaveText([/invoices 0/]);
+  await ui.button(page, 'Pause deliveries').click();
+  await ui.submit(page, 'Pause deliveries');
+  await expect(ui.refusal(page)).toContainText('Alter');
+  await ui.visit(page, '#/topics/salaries');
+  await expect(ui.title(page)).toHaveText('Not allowed');
+}
+
+test('logins over HTTPS by single sign-on and by token', async ({
+  page,
+  deploy,
+  watch,
+}, testInfo) => {
+  /** @type {Awaited<ReturnType<typeof startProvider>> | undefined} */
+  let provider;
+  const flags = async (/** @type {string} */ url) => {
+    provider = await startProvider(url, { ada: ['billing'] });
+    watch.providers.push(`${provider.url}/`);
+    fs.writeFileSync(testInfo.outputPath('secret'), provider.secret);
+    return [
+      ...[
+        `--oauth-issuer=${provider.url}`,
+        '--oauth-audience=kafka',
+        '--oauth-groups-claim=groups',
+      ],
+      ...['--oidc-client-id=console', `--oidc-redirect-urls=${url}`],
+      `--oidc-client-secret-file=${testInfo.outputPath('secret')}`,
+    ];
+  };
+  const server = await deploy({ secure: true, flags });
+  await seedTopic(server, 'invoices', 1, 1);
+  await server.chronos('acl create Group:billing read topic:invoices');
+  const main = page.getByRole('main');
+
+  await test.step('single sign-on', async () => {
+    await open(page, server, '#/topics/invoices');
+    await ui.button(page, 'Log in with single sign-on').click();
+    await page.getByLabel('Account').fill('ada');
+    await ui.button(page, 'Continue').click();
+    await expectReader(page, 'ada');
+    await ui.button(page, 'Log out').click();
+    await expect(ui.title(page)).toHaveText('Log in');
+  });
+
+  await test.step('a token', async () => {
+    const logInWith = async (/** @type {object} */ claims) => {
+      const token = provider?.tokenOf({
+        sub: 'robot',
+        aud: 'kafka',
+        groups: ['billing'],
+        ...claims,
+      });
+      await ui.fill(page, { Token: ` Bearer ${token} ` });
+      await ui.button(main, 'Log in').click();
+    };
+    await ui.visit(page, '#/topics/invoices');
+    await ui.link(page, 'Use a token instead').click();
+    await logInWith({ iat: 1e9, exp: 1e9 + 600 });
+    await expect(main.getByRole('alert')).toContainText(/expired/);
+    await logInWith({ aud: 'another' });
+    await expect(main.getByRole('alert')).toContainText(/aud/);
+    await logInWith({});
+    await expectReader(page, 'robot');
+  });
+  provider?.close();
+});
+
+test('a client certificate logs in without the form', async ({ browser, deploy, watch }) => {
+  const server = await deploy({ secure: true });
+  await seedTopic(server, 'invoices', 1, 1);
+  await server.chronos('cert issue sec --user robot');
+  await server.chronos('acl create robot read topic:invoices');
+  const [certPath, keyPath] = ['crt', 'key'].map((end) => `${server.dir}/sec/clients/robot.${end}`);
+  const clientCertificates = [{ origin: new URL(server.url).origin, certPath, keyPath }];
+  const context = await browser.newContext({ clientCertificates });
+  await watch.attach(context);
+  const page = await context.newPage();
+  await open(page, server, '#/topics/invoices');
+  await expectReader(page, 'robot');
+
+  await test.step('a logout does not pretend to end it', async () => {
+    await ui.button(page, 'Log out').click();
+    await expect(ui.report(page)).toContainText('still logs you in as robot');
+  });
+  await context.close();
 });
 
 test.describe(() => {

@@ -3,27 +3,7 @@
 import http from 'node:http';
 import { expect, open, test } from '../support/fixtures.js';
 import * as ui from '../support/locators.js';
-import { jobsOf, produce } from '../support/seeds.js';
-
-/** @typedef {import('../support/servers.js').Deployment} Deployment */
-
-/**
- * Takes jobs from the queue mails as an HTTP worker.
- * @param {Deployment} server
- * @param {number} count
- */
-async function receive(server, count) {
-  /** @type {{receipt: string, value: string}[]} */
-  const jobs = [];
-  while (jobs.length < count) {
-    const wanted = { max: count - jobs.length, wait: '10s' };
-    jobs.push(...(await server.api('POST', 'v1/shares/mails/receive', wanted)).jobs);
-  }
-  return jobs;
-}
-
-/** @param {Deployment} server */
-const countsOf = async (server) => (await server.api('GET', 'v1/shares/mails')).jobs;
+import { countsOf, jobsOf, produce, receive } from '../support/seeds.js';
 
 test('no suggested command takes a job from a queue', async ({ page, server }) => {
   await open(page, server, '#/queues');
@@ -57,7 +37,7 @@ test('scheduled, blocked and dropped jobs are counted', async ({ page, server })
 
   await test.step('the list has blocked jobs and HTTP workers', async () => {
     await produce(server, 'mails', Array(4).fill({ key: 'ann', value: 'hello' }));
-    const [{ receipt }] = await receive(server, 1);
+    const [{ receipt }] = await receive(server, 'mails', 1);
     await server.api('POST', 'v1/shares/mails/fail', { receipt });
     await server.api('POST', 'v1/shares/mails/receive', {});
     await ui.visit(page, '#/queues');
@@ -73,6 +53,7 @@ test('scheduled, blocked and dropped jobs are counted', async ({ page, server })
     await server.api('POST', 'v1/schedules/cancel', { topic: 'mails', id_prefix: 'first' });
     await server.api('POST', 'v1/schedules/cancel', { topic: 'mails', id_prefix: 'second' });
     await ui.button(page, 'Drop all').click();
+    await ui.submit(page, 'Preview', { Retrying: true, Blocked: true });
     await ui.confirm(page, 'Drop 4 jobs');
     await expect(ui.fact(page, 'Dropped')).toHaveText(/^4 /);
     await expect(ui.fact(page, 'Completed')).toHaveText(/^0 /);
@@ -113,7 +94,7 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
   const values = ['Timeout', 'timeout <b>', 'refused', 'fatal timeout', 'fatal', 'fatal', 'slow'];
   const records = values.map((value) => ({ value }));
   await produce(server, 'mails', records);
-  for (const { receipt, value: reason } of await receive(server, values.length)) {
+  for (const { receipt, value: reason } of await receive(server, 'mails', values.length)) {
     const failure = { receipt, reason, final: reason.startsWith('fatal') };
     if (reason !== 'slow') await server.api('POST', 'v1/shares/mails/fail', failure);
   }
@@ -121,7 +102,7 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
   const letters = async () => (await jobsOf(server, 'mails')).filter((job) => job.dead_letter);
   await expect.poll(letters).toHaveLength(3);
   const before = { ready: 1, running: 1, retrying: 3, blocked: 0, dead: 3 };
-  await expect.poll(() => countsOf(server)).toEqual(before);
+  await expect.poll(() => countsOf(server, 'mails')).toEqual(before);
   const rows = ui.rows(ui.card(page, 'Jobs'));
   const filter = async (/** @type {Record<string, string>} */ fields) => {
     await ui.fill(page, fields);
@@ -139,12 +120,13 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
   await filter({ 'Schedule ID': '', 'Failure contains': ' TIMEOUT ' });
   await expect(rows).toHaveText([/Dead/, /Retrying.*timeout <b>/, /Retrying/]);
   await ui.button(page, 'Drop all').click();
+  await ui.submit(page, 'Preview', { Retrying: true });
   await expect(page.getByRole('dialog', { name: 'Drop 2 jobs?' })).toContainText('TIMEOUT');
   await ui.confirm(page, 'Close');
-  expect(await countsOf(server)).toEqual(before);
+  expect(await countsOf(server, 'mails')).toEqual(before);
   await ui.button(page, 'Retry all').click();
   await ui.confirm(page, 'Retry 2 jobs');
-  expect(await countsOf(server)).toEqual({ ...before, ready: 3, retrying: 1 });
+  expect(await countsOf(server, 'mails')).toEqual({ ...before, ready: 3, retrying: 1 });
 
   await ui.tab(page, 'Dead').click();
   await expect(rows).toHaveCount(1);
@@ -155,11 +137,12 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
   await expect(rows).toHaveCount(2);
   await ui.button(page, 'Drop all').click();
   await ui.confirm(page, 'Drop 2 jobs');
-  expect(await countsOf(server)).toEqual({ ...before, ready: 4, retrying: 1, dead: 0 });
+  expect(await countsOf(server, 'mails')).toEqual({ ...before, ready: 4, retrying: 1, dead: 0 });
 
   await ui.link(page, 'All').click();
   await expect(rows).toHaveCount(6);
   await ui.button(page, 'Drop all').click();
+  await ui.submit(page, 'Preview', { Ready: true, Running: true, Retrying: true });
   await ui.confirm(page, 'Drop 6 jobs');
   await expect(ui.report(page)).toContainText('Dropped 5 jobs. 1 running job will not be retried.');
 });
@@ -185,7 +168,7 @@ test('a queue starts with its newest failure, and shows each cause', async ({ pa
   ];
   const records = failures.map((_, i) => ({ value: 'mail', partition: i % 3 }));
   await produce(server, 'mails', records);
-  for (const [i, { receipt }] of (await receive(server, failures.length)).entries()) {
+  for (const [i, { receipt }] of (await receive(server, 'mails', failures.length)).entries()) {
     const [reason, final] = [failures[i].reason, i % 4 !== 1];
     await server.api('POST', 'v1/shares/mails/fail', { receipt, reason, final });
     const listed = async () =>
@@ -203,7 +186,7 @@ test('a queue starts with its newest failure, and shows each cause', async ({ pa
   await expect(rows.first()).toBeInViewport({ ratio: 1 });
   await expect(page.getByRole('main').locator('h2, dt').first()).toHaveText('Jobs');
   await expect(ui.tab(page, '')).toHaveText(
-    'All,Scheduled 0,Ready 1,Running 0,Retrying 5,Blocked 0,Dead 15'.split(','),
+    'All,Scheduled 0,Ready at most 1,Running 0,Retrying 5,Blocked 0,Dead 15'.split(','),
   );
   await ui.link(page, 'Next page').click();
   await expect(rows).toHaveCount(6);
@@ -220,7 +203,7 @@ test('a queue says when too many jobs are retrying to be sorted', async ({ page,
   await server.chronos('queue create mails --partitions 1 --backoff 1h --lock 10m');
   await server.shell('seq 10100 | chronos produce mails');
   for (let left = 10_100; left > 0; left -= 100) {
-    const receipts = (await receive(server, 100)).map(({ receipt }) => receipt);
+    const receipts = (await receive(server, 'mails', 100)).map(({ receipt }) => receipt);
     await server.api('POST', 'v1/shares/mails/fail', { receipts, reason: 'busy' });
   }
   await open(page, server, '#/queues/mails');
@@ -233,7 +216,7 @@ test('a queue says when too many jobs are retrying to be sorted', async ({ page,
 test('a drop of more jobs than one request changes reaches them all', async ({ page, server }) => {
   await server.chronos('queue create mails --partitions 1');
   await server.shell('seq 10050 | chronos produce mails');
-  await open(page, server, '#/queues/mails');
+  await open(page, server, '#/queues/mails?state=ready');
   await ui.button(page, 'Drop all').click();
   await ui.confirm(page, 'Drop 10,050 jobs');
   await expect(ui.fact(page, 'Dropped')).toHaveText(/^10,050 /);

@@ -17,13 +17,17 @@ test('a queue shows its jobs in every state, and retries, drops and redrives the
     await open(page, server);
     await expect(ui.fact(page, 'Dead jobs')).toHaveText(/^4 /);
     await ui.link(page, 'Show the queues').click();
-    await expect(ui.cells(page, 'mails')).toHaveText('mails Active 1 0 2 1 1 1 4'.split(' '));
+    await expect(ui.cells(page, 'mails')).toHaveText(
+      'mails,Active,1,0,at most 2,1,1,1,4'.split(','),
+    );
     await ui.link(page, 'mails').click();
     await expect(jobs).toHaveCount(9);
     const keys = { Ready: 'max zoe', Running: 'kim', Retrying: 'ann', Blocked: 'ann' };
     for (const [state, names] of Object.entries({ ...keys, Dead: 'sue joe eve bob' })) {
       const wanted = names.split(' ').map((key) => new RegExp(`${key}\\s*${state}`));
-      await expect(ui.tab(page, state)).toHaveText(`${state} ${wanted.length}`);
+      await expect(ui.tab(page, state)).toHaveText(
+        `${state} ${state === 'Ready' ? 'at most ' : ''}${wanted.length}`,
+      );
       await ui.tab(page, state).click();
       await expect(jobs).toHaveText(wanted);
     }

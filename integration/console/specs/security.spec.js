@@ -126,7 +126,7 @@ test('a restricted user sees and changes only what the ACLs allow', async ({ pag
     await expect(ui.rows(page)).toHaveCount(3);
     await ui.link(page, 'Configs').click();
     const before = await secure.api('GET', 'v1/topics/orders/configs');
-    await expectDenied('Edit retention.ms', 'Save', /AlterConfigs/, { Value: '1000' });
+    await expectDenied('Edit retention.ms', 'Save', /AlterConfigs/, { Value: '1s' });
     await expectDenied('Delete topic', 'Delete topic', /Delete/, {
       "Type the topic's name to confirm": 'orders',
     });
@@ -246,6 +246,7 @@ test('an administrator manages users and ACLs', async ({ page, secure }) => {
     await ui.confirm(page, 'Change password', twice(second));
     expect([await statusOf(first), await statusOf(second)]).toEqual([401, 200]);
     await ui.button(page, 'Delete billing').click();
+    await expect(page.getByRole('dialog')).toContainText('loses 2 Allow ACLs');
     await ui.confirm(page, 'Delete user');
     await expect(ui.rows(page).filter({ hasText: 'billing' })).toHaveCount(0);
     expect(await statusOf(second)).toBe(401);

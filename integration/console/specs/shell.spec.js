@@ -164,6 +164,7 @@ test('the console outlasts a server that is killed', async ({ page, server }) =>
     await server.kill();
     await s.refresh(page);
     await expect(away).toBeVisible();
+    await expect(page.getByText('This page shows the state of')).toBeVisible();
     await expect(rows(page)).toHaveCount(1);
     await follow(link(page, 'first'));
     await expect(title(page)).toHaveText('Waiting for the server');
@@ -172,10 +173,12 @@ test('the console outlasts a server that is killed', async ({ page, server }) =>
     await expect(away).toBeHidden();
   });
 
-  await test.step('in a dialog, above a search that does not refresh by itself', async () => {
+  await test.step('in a dialog, above a search', async () => {
     await s.visit(page, '#/pending?topic=orders&id=fi');
     await button(page, 'Move all').click();
     await dialog.getByLabel('Or at').fill(`${year}-01-15T13:00`);
+    await button(dialog, 'Preview').click();
+    await button(dialog, 'Move 1 record').waitFor();
     await server.kill();
     await button(dialog, 'Move 1 record').click();
     await expect(dialog.getByRole('alert')).toContainText('may or may not have been made');

@@ -106,6 +106,8 @@ test('the pages of queues, groups, the cluster and security', async ({ page, sec
       'Pause queue',
       'Redrive dead jobs',
       'Edit limits',
+      'Edit retry policy',
+      'Edit storage',
       'Drop all',
       /^Drop order/,
     ],

@@ -22,7 +22,7 @@ test('a topic is created, configured and deleted', async ({ page, server }) => {
       [{ Name: 'x'.repeat(250) }, /249/],
       [{ Name: 'taken' }, /exists/],
       [{ Name: 'orders', Configs: 'retention' }, /name=value/],
-      [{ Configs: 'retention.ms=soon' }, /retention\.ms/],
+      [{ Configs: 'retention.ms=soon' }, /"soon" is not a duration/],
       [{ Configs: 'no.such=1' }, /no\.such/],
       [{ Configs: '', 'Replication factor': '3' }, /replication factor/i],
     ];
@@ -34,7 +34,7 @@ test('a topic is created, configured and deleted', async ({ page, server }) => {
   });
 
   await test.step('create', async () => {
-    const Configs = ' retention.ms = 86400000\n\ncleanup.policy=compact,delete\n';
+    const Configs = ' retention.ms = 1d\n\ncleanup.policy=compact,delete\n';
     await ui.confirm(page, 'Create', { Partitions: '52', 'Replication factor': '', Configs });
     await expect(ui.title(page)).toHaveText('orders');
     expect((await server.api('GET', 'v1/topics/orders')).summary.partitions).toBe(52);
@@ -59,7 +59,8 @@ test('a topic is created, configured and deleted', async ({ page, server }) => {
     await ui.submit(page, 'Save', { Value: 'soon' });
     await expect(ui.refusal(page)).toContainText('soon');
     expect(await retention()).toMatchObject({ value: '86400000' });
-    await ui.confirm(page, 'Save', { Value: ' 7200000 ' });
+    await ui.submit(page, 'Save', { Value: ' 2h ' });
+    await ui.confirm(page, 'Save and delete');
     expect(await retention()).toMatchObject({ value: '7200000' });
     await expect(ui.rows(page).filter({ hasText: '7200000' })).toContainText('2 h');
     await ui.button(page, 'Reset retention.ms').click();
@@ -158,7 +159,7 @@ test('records are read from any start, and followed live', async ({ page, server
     await expect(ui.link(page, 'Follow live')).toBeVisible();
     await append(192, 1);
     await ui.refresh(page);
-    await expect(ui.fact(page, 'Records')).toHaveText(/^193 /);
+    await expect(ui.fact(page, 'Records')).toHaveText(/^at most 193 /);
     await expectOrders(191, 50, -1);
     await ui.link(page, 'Follow live').click();
     await expectOrders(192, 50, -1);

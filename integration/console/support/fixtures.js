@@ -1,5 +1,5 @@
 // The fixtures and assertions of the browser tests. A spec imports everything from this file. Each
-// test gets new servers, and only those that it names.
+// test gets only the servers that it names, and new ones unless it names shared.
 
 import { test as base, expect } from '@playwright/test';
 import axe from 'axe-core';
@@ -21,6 +21,8 @@ export { loaded, logIn, open } from './browser.js';
  * @property {(target: {url: string}) => Promise<{url: string}>} proxyTo
  *   starts a proxy with a path prefix
  * @property {Deployment} server a single node without security
+ * @property {Deployment} shared like server, but other tests use it too. A test needs its own
+ *   names, and must neither stop the server nor list all that it has
  * @property {Deployment & {reader: User}} secure a single node with TLS, SASL and
  *   ACLs. The user reader may read only the topics and groups whose names begin with "orders"
  * @property {Deployment} cluster three brokers without security
@@ -28,7 +30,7 @@ export { loaded, logIn, open } from './browser.js';
  *   node behind it
  */
 
-/** @type {typeof base.extend<Fixtures>} */
+/** @type {typeof base.extend<Fixtures, {workerServer: Deployment}>} */
 const extend = base.extend.bind(base);
 
 export const test = extend({
@@ -74,6 +76,21 @@ export const test = extend({
 
   server: async ({ deploy }, use) => {
     await use(await deploy());
+  },
+
+  workerServer: [
+    async ({}, use) => {
+      const server = new Deployment();
+      await server.create();
+      await use(server);
+      await server.close();
+    },
+    { scope: 'worker' },
+  ],
+
+  shared: async ({ workerServer, watch }, use) => {
+    watch.sites.push(workerServer.url);
+    await use(workerServer);
   },
 
   secure: async ({ deploy }, use) => {

@@ -1,7 +1,7 @@
 // An OpenID Connect provider from npm, with a login page that asks only for a name. The package's
 // own pages load a font from the internet.
 
-import { generateKeyPairSync, randomUUID } from 'node:crypto';
+import { generateKeyPairSync, randomUUID, sign } from 'node:crypto';
 import { text } from 'node:stream/consumers';
 import Provider from 'oidc-provider';
 import { listen } from './proxy.js';
@@ -50,7 +50,7 @@ export async function startProvider(redirectURL, groups) {
   const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
   const provider = new Provider(origin, {
     clients: [{ client_id: 'console', client_secret: secret, redirect_uris: [redirectURL] }],
-    jwks: { keys: [privateKey.export({ format: 'jwk' })] },
+    jwks: { keys: [{ ...privateKey.export({ format: 'jwk' }), kid: 'only' }] },
     cookies: { keys: [randomUUID()] },
     claims: { openid: ['sub'], profile: ['groups'] },
     pkce: { required: () => true },
@@ -59,5 +59,17 @@ export async function startProvider(redirectURL, groups) {
     findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, groups: groups[sub] }) }),
     renderError: (context, error) => void (context.body = error),
   });
-  return { url: origin, secret, close };
+  /** Returns an access token, as a Kafka client would have it. @param {object} claims */
+  const tokenOf = (claims) => {
+    const iat = Math.floor(Date.now() / 1000);
+    const parts = [
+      { alg: 'RS256', kid: 'only' },
+      { iss: origin, iat, exp: iat + 600, ...claims },
+    ];
+    const text = parts
+      .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
+      .join('.');
+    return `${text}.${sign('sha256', Buffer.from(text), privateKey).toString('base64url')}`;
+  };
+  return { url: origin, secret, tokenOf, close };
 }

@@ -66,6 +66,46 @@ export async function jobsOf(server, group) {
   return (await server.api('GET', `v1/shares/${encodeURIComponent(group)}/jobs`)).jobs;
 }
 
+/** @param {Deployment} server @param {string} queue */
+export const countsOf = async (server, queue) =>
+  (await server.api('GET', `v1/shares/${queue}`)).jobs;
+
+/**
+ * Takes jobs from a queue as an HTTP worker.
+ * @param {Deployment} server
+ * @param {string} queue
+ * @param {number} count
+ */
+export async function receive(server, queue, count) {
+  /** @type {{receipt: string, value: string}[]} */
+  const jobs = [];
+  while (jobs.length < count) {
+    const wanted = { max: count - jobs.length, wait: '10s' };
+    jobs.push(...(await server.api('POST', `v1/shares/${queue}/receive`, wanted)).jobs);
+  }
+  return jobs;
+}
+
+/**
+ * Creates a queue that has only dead jobs.
+ * @param {Deployment} server
+ * @param {string} name
+ * @param {number} count
+ */
+export async function seedDead(server, name, count, partitions = 1) {
+  await server.api('POST', 'v1/queues', { name, partitions });
+  const records = Array.from({ length: count }, (_, i) => ({
+    value: 'bad',
+    partition: i % partitions,
+  }));
+  await produce(server, name, records);
+  const receipts = (await receive(server, name, count)).map(({ receipt }) => receipt);
+  await server.api('POST', `v1/shares/${name}/fail`, { receipts, reason: 'broken', final: true });
+  await expect
+    .poll(async () => (await jobsOf(server, name)).filter((job) => job.dead_letter))
+    .toHaveLength(count);
+}
+
 /**
  * Creates a consumer group without members, or moves its offsets.
  * @param {Deployment} server

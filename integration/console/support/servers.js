@@ -160,7 +160,8 @@ export class Broker {
  * @property {number} [brokers] 1 by default, which is a single node
  * @property {boolean} [secure] with TLS, SASL and enforced ACLs
  * @property {boolean} [plainHTTP] keeps the HTTP port of a secure server without TLS
- * @property {string[]} [flags] further flags of chronos serve
+ * @property {string[] | ((url: string) => Promise<string[]>)} [flags] further flags of chronos
+ *   serve, which may depend on the console's URL
  */
 
 /** A single node or a cluster, with the programs that use it. close removes all of it. */
@@ -203,7 +204,8 @@ export class Deployment {
     fs.mkdirSync(path.join(this.dir, 'bin'));
     fs.symlinkSync(binary, path.join(this.dir, 'bin/chronos'));
     await (secure ? this.#configureSecure(brokers, plainHTTP) : this.#configureOpen(brokers));
-    for (const broker of this.brokers) broker.flags.push('--journal-size=64MiB', ...flags);
+    const more = Array.isArray(flags) ? flags : await flags(this.url);
+    for (const broker of this.brokers) broker.flags.push('--journal-size=64MiB', ...more);
     await this.start();
   }
 

@@ -1,13 +1,14 @@
 // Loads the page that the URL names, refreshes it, and recovers when the server has been away.
 
 import { Problem, getSession, messageOf } from './lib/api.js';
-import { closeDialogs, dismissFailure } from './lib/dialog.js';
+import { closeDialogs, dismissFailure, dismissToast, ignoreSecondClick } from './lib/dialog.js';
 import { find, h, patch } from './lib/dom.js';
-import { current, href, refreshEvent } from './lib/location.js';
+import { current, href, refresh, refreshEvent } from './lib/location.js';
 import { finishLogin } from './lib/oidc.js';
-import { live, relaxed } from './lib/page.js';
+import { live, never, relaxed } from './lib/page.js';
 import { printable } from './lib/text.js';
-import { empty, linkButton, notice, row } from './lib/widgets.js';
+import { dateTime, now } from './lib/time.js';
+import { button, linkButton, message, notice, row } from './lib/widgets.js';
 import { loginPage } from './pages/login.js';
 import { resolve } from './routes.js';
 import { closeMenu, layOut, showSidebar } from './shell.js';
@@ -15,9 +16,17 @@ import { closeMenu, layOut, showSidebar } from './shell.js';
 /** @typedef {import('./lib/page.js').View} View */
 /** @typedef {import('./lib/page.js').Context} Context */
 
-/** The wait for a refresh is at least this many times as long as the last refresh took. */
-const slownessFactor = 5;
-const refreshMsMax = 30_000;
+/**
+ * The wait for a refresh is at least this many times as long as the last refresh took, up to a
+ * limit. An open search thereby takes under 2 % of a core.
+ */
+const slowness = {
+  page: { factor: 5, waitMsMax: 30_000 },
+  search: { factor: 60, waitMsMax: 300_000 },
+};
+
+/** A page that waits longer for its refresh says how old it is. */
+const currentMsMax = 15_000;
 
 const main = find('main');
 
@@ -26,13 +35,13 @@ let visit = {};
 /** Counts the loads, so that a slow one cannot overwrite a later one. */
 let loads = 0;
 let timer = 0;
-/** Whether a load was needed but has not completed, so that the next one must not be skipped. */
-let isStale = false;
+/** When the page must be loaded again, by performance.now(). */
+let refreshAt = 0;
 /** @type {string | undefined} */
 let principal;
 /**
  * What the main element shows. The identity changes with the path, the user and the kind of view.
- * @type {{visit: object, identity: string, cursor: string, refreshMs?: number | undefined} | undefined}
+ * @type {{visit: object, identity: string, cursor: string, at: number, refreshMs: number} | undefined}
  */
 let shown;
 
@@ -56,7 +65,7 @@ function show(view, identity) {
     const list = cursor !== shown?.cursor && main.querySelector('.pager')?.parentElement;
     if (list && list.getBoundingClientRect().top < 0) list.scrollIntoView();
   }
-  shown = { visit, identity, cursor, refreshMs: view.refreshMs };
+  shown = { visit, identity, cursor, at: now(), refreshMs: view.refreshMs };
 }
 
 /**
@@ -67,7 +76,7 @@ function noteUser(session) {
   if (principal !== undefined && principal !== session.principal) {
     visit = {};
     closeDialogs();
-    find('#toast').replaceChildren();
+    dismissToast();
   }
   principal = session.principal;
 }
@@ -85,7 +94,7 @@ function failureView(error) {
     Object.keys(query).length > 0 && linkButton('Clear the filters', href(segments)),
     linkButton('Go to the overview', '#/'),
   );
-  const body = h('div', { class: 'card' }, empty(printable(messageOf(error), 1000)), ways);
+  const body = h('div', { class: 'card' }, message(printable(messageOf(error), 1000)), ways);
   return { title, body, refreshMs: relaxed };
 }
 
@@ -132,37 +141,60 @@ function showRestore({ unfinished_restore: isHeld = false }) {
   patch(find('#restore'), isHeld && notice('warn', 'restore', text));
 }
 
+/** @param {boolean} isOld */
+function showAge(isOld) {
+  const text = shown && `This page shows the state of ${dateTime(shown.at)}.`;
+  const isShown = isOld && shown?.refreshMs !== never;
+  patch(
+    find('#age'),
+    isShown && notice('warn', 'age', row(text, button('Refresh', refresh, 'small'))),
+  );
+}
+
+/**
+ * @param {View} view
+ * @param {number} tookMs
+ */
+function waitOf({ refreshMs, isSearch }, tookMs) {
+  const { factor, waitMsMax } = isSearch ? slowness.search : slowness.page;
+  return Math.max(refreshMs, Math.min(waitMsMax, factor * tookMs));
+}
+
 /**
  * Loads the current page, and plans the next load.
  * @param {boolean} isPeriodic
  */
 async function load(isPeriodic) {
   clearTimeout(timer);
-  const [number, start] = [++loads, performance.now()];
+  const number = ++loads;
   let waitMs = live;
-  isStale ||= !isPeriodic;
+  if (!isPeriodic) refreshAt = 0;
   try {
-    // This request also notices a lost server or an ended session on a page that does not refresh.
+    // This request also notices a lost server or an ended session between two refreshes.
     const session = await getSession();
     if (number !== loads) return;
     noteUser(session);
     showRestore(session);
-    if (isStale || shown?.visit !== visit || shown.refreshMs) {
+    const start = performance.now();
+    if (start >= refreshAt || shown?.visit !== visit) {
+      showSidebar(session);
       const [view, kind] = await viewOf(session);
       if (number !== loads) return;
-      showSidebar(session);
+      const ageMs = waitOf(view, performance.now() - start);
+      refreshAt = performance.now() + ageMs;
       show(view, `${principal} ${current().path} ${kind}`);
-      isStale = false;
+      showAge(ageMs > currentMsMax);
     }
     showConnection();
-    const slowMs = slownessFactor * (performance.now() - start);
-    waitMs = Math.min(refreshMsMax, Math.max(shown?.refreshMs ?? relaxed, slowMs));
+    waitMs = Math.min(relaxed, refreshAt - performance.now());
   } catch (error) {
     if (number !== loads) return;
     if (!(error instanceof Problem)) reportError(error);
-    isStale = true;
+    refreshAt = 0;
     showConnection(error);
-    if (shown?.visit !== visit) show({ title: 'Waiting for the server', body: [] }, '');
+    if (shown?.visit !== visit)
+      show({ title: 'Waiting for the server', body: [], refreshMs: never }, '');
+    showAge(true);
   }
   main.ariaBusy = null;
   if (!document.hidden) timer = window.setTimeout(() => load(true), waitMs);
@@ -177,7 +209,11 @@ window.addEventListener('hashchange', () => {
   load(false);
 });
 window.addEventListener(refreshEvent, () => load(false));
-document.addEventListener('visibilitychange', () => document.hidden || load(true));
+document.addEventListener('click', ignoreSecondClick, { capture: true });
+document.addEventListener(
+  'visibilitychange',
+  () => document.hidden || load(shown?.refreshMs === never),
+);
 
 showSidebar(undefined);
 finishLogin().then(() => load(false));

@@ -1,6 +1,7 @@
 // Maps the paths in the URL's fragment to pages.
 
-import { empty, link } from './lib/widgets.js';
+import { never } from './lib/page.js';
+import { link, message } from './lib/widgets.js';
 import { aclsPage } from './pages/acls.js';
 import { clusterPage } from './pages/cluster.js';
 import { groupPage, groupsPage } from './pages/groups.js';
@@ -46,7 +47,8 @@ const routes = {
 /** @type {Page} */
 const unknownPage = async () => ({
   title: 'Page not found',
-  body: empty('The console has no page at this address.', link('#/', 'Go to the overview')),
+  body: message('The console has no page at this address.', link('#/', 'Go to the overview')),
+  refreshMs: never,
 });
 
 /** @param {import('./lib/text.js').Data[]} segments */

@@ -1,6 +1,6 @@
 // Draws what surrounds the pages: the navigation, the reader's settings and a page's heading.
 
-import { remove } from './lib/api.js';
+import { getSession, remove } from './lib/api.js';
 import { act } from './lib/dialog.js';
 import { find, h, patch } from './lib/dom.js';
 import { field, select } from './lib/forms.js';
@@ -40,11 +40,18 @@ export function closeMenu() {
 function account(session) {
   if (!session?.login) return false;
   if (session.principal === anonymous) return linkButton('Log in', href(['login']), 'small');
+  const user = session.principal.replace(/^User:/, '');
   const logOut = act(async () => {
     await remove('/v1/session');
+    const { principal } = await getSession();
+    if (principal === session.principal) {
+      throw new Error(
+        `a client certificate or a proxy still logs you in as ${user}; close the browser`,
+      );
+    }
     go(href(['login']));
   });
-  const name = userText(session.principal.replace(/^User:/, ''), 40);
+  const name = userText(user, 40);
   return h('div', { class: 'account' }, name, button('Log out', logOut, 'small'));
 }
 

@@ -1,6 +1,6 @@
 // Calls the /v1 API. The types of the paths and responses are generated from openapi.yaml.
 
-import { encodeSegment } from './text.js';
+import { encodeSegment, hex } from './text.js';
 import { setServerTime } from './time.js';
 
 /** @typedef {import('chronos-api').components['schemas']} Schemas */
@@ -47,6 +47,14 @@ export function messageOf(error) {
   const sentence = message.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase());
   return /[.!?]$/.test(sentence) ? sentence : `${sentence}.`;
 }
+
+/**
+ * Appends the warnings of a response to the report of an action.
+ * @param {string} report
+ * @param {{warnings?: string[]}} response
+ */
+export const withWarnings = (report, { warnings = [] }) =>
+  [report, ...warnings.map((text) => `Warning: ${text.replace(/\.$/, '')}.`)].join(' ');
 
 /**
  * Returns a relative URL, so that the console works behind a proxy's path prefix.
@@ -116,6 +124,36 @@ async function request(method, url, body, headers) {
  */
 export const get = async (path, params = {}) => request('GET', urlOf(path, params));
 
+/** The routes at which a repeated request would store a second record. */
+const appending = /\/(records|trigger)$/;
+
+/** The last request to such a route, until it has succeeded. */
+let unconfirmed = { text: '', key: '' };
+
+/**
+ * Sends a request with an idempotency key, which stays the same while the reader repeats it.
+ * @param {string} url
+ * @param {object} [body]
+ */
+async function append(url, body) {
+  const text = url + JSON.stringify(body);
+  // The reader's own message ID is the key.
+  if (text.includes('{"name":"chronos-message-id"')) return request('POST', url, body);
+  if (unconfirmed.text !== text) {
+    // A page without TLS has no randomUUID.
+    const key = Array.from(crypto.getRandomValues(new Uint8Array(16)), hex).join('');
+    unconfirmed = { text, key };
+  }
+  const headers = { 'Idempotency-Key': unconfirmed.key };
+  const response = await request('POST', url, body, headers).catch((error) => {
+    // A topic without deduplication refuses a key, and stores nothing.
+    const takesNoKey = error.status === 409 && error.message.includes('chronos.dedup.enable');
+    return takesNoKey ? request('POST', url, body) : Promise.reject(error);
+  });
+  unconfirmed = { text: '', key: '' };
+  return response;
+}
+
 /**
  * @template {keyof Paths} P
  * @param {P} path
@@ -124,8 +162,10 @@ export const get = async (path, params = {}) => request('GET', urlOf(path, param
  * @param {Record<string, string>} [headers]
  * @returns {Promise<ResponseOf<Paths[P]['post']>>}
  */
-export const post = async (path, params = {}, body, headers) =>
-  request('POST', urlOf(path, params), body, headers);
+export async function post(path, params = {}, body, headers) {
+  const url = urlOf(path, params);
+  return appending.test(path) ? append(url, body) : request('POST', url, body, headers);
+}
 
 /**
  * @template {keyof Paths} P

@@ -1,9 +1,9 @@
 // Confirms and runs the reader's actions, and reports their results.
 
-import { messageOf } from './api.js';
+import { Problem, messageOf } from './api.js';
 import { find, h, patch } from './dom.js';
-import { errorSlot, submitting } from './forms.js';
 import { refresh } from './location.js';
+import { errorSlot, showRefusal, submitting } from './submit.js';
 import { printable } from './text.js';
 import { button, notice } from './widgets.js';
 
@@ -14,18 +14,20 @@ const toastMs = 8000;
 
 let toastTimer = 0;
 
+export const dismissToast = () => find('#toast').replaceChildren();
+
 /**
  * Reports the result of an action.
  * @param {string} message
  * @param {'good' | 'bad'} tone
  */
 export function toast(message, tone = 'good') {
-  const place = find('#toast');
-  const dismiss = () => place.replaceChildren();
   const text = h('span', {}, printable(message, 1000));
-  place.replaceChildren(notice(tone, 'toast', text, button('Dismiss', dismiss, 'small')));
+  find('#toast').replaceChildren(
+    notice(tone, 'toast', text, button('Dismiss', dismissToast, 'small')),
+  );
   clearTimeout(toastTimer);
-  if (tone === 'good') toastTimer = window.setTimeout(dismiss, toastMs);
+  if (tone === 'good') toastTimer = window.setTimeout(dismissToast, toastMs);
 }
 
 /**
@@ -44,23 +46,6 @@ export function dismissFailure() {
 }
 
 /**
- * Returns a click handler for an action that needs no confirmation.
- * @param {() => Promise<string | void>} action resolves to its report, if it has one
- */
-export function act(action) {
-  return async () => {
-    const place = location.hash;
-    try {
-      const report = await action();
-      if (report) toast(report);
-    } catch (error) {
-      toastFailure(error, place);
-    }
-    refresh();
-  };
-}
-
-/**
  * What a long action knows about its dialog.
  * @typedef {object} Progress
  * @property {(text: string) => void} show
@@ -73,16 +58,44 @@ export function act(action) {
  * @property {Child} body
  * @property {string} confirm the label of the button that runs the action
  * @property {boolean} [danger]
- * @property {(values: import('./forms.js').Values, progress: Progress) => Promise<string | void>} run
- *   resolves to its report, if it has one. If it fails, the dialog stays open and shows the error.
+ * @property {(values: import('./submit.js').Values, progress: Progress) => Promise<Outcome>} run
+ *   If it fails, the dialog stays open and shows the error.
  */
 
+/** @typedef {string | Dialog | void} Outcome the report of an action, or its question */
+
 /**
- * Opens a modal dialog.
- * @param {Dialog} options
+ * Returns the click handler for an action. It runs once at a time. If the action asks a question
+ * and the server then finds its preview stale, the action runs again for a new question.
+ * @param {() => Outcome | Promise<Outcome>} action
  */
-export function ask({ title, body, confirm, danger, run }) {
-  closeDialogs(); // A double click asks twice if the question needs a request first.
+export function act(action) {
+  return async (/** @type {Event} */ event) => {
+    const { dataset } = /** @type {HTMLElement} */ (event.currentTarget);
+    if (dataset['busy'] !== undefined) return;
+    dataset['busy'] = '';
+    const place = location.hash;
+    try {
+      const outcome = await action();
+      if (typeof outcome === 'object')
+        return void (location.hash === place && ask(outcome, action));
+      if (outcome) toast(outcome);
+    } catch (error) {
+      toastFailure(error, place);
+    } finally {
+      delete dataset['busy'];
+    }
+    refresh();
+  };
+}
+
+/**
+ * Opens a modal dialog in place of any other, and returns its form.
+ * @param {Dialog} options
+ * @param {() => Outcome | Promise<Outcome>} again makes the dialog anew
+ */
+function ask({ title, body, confirm, danger, run }, again) {
+  closeDialogs();
   const place = location.hash;
   const status = h('p', { class: 'muted', role: 'status' });
   const dialog = h('dialog', { 'aria-label': title });
@@ -90,12 +103,19 @@ export function ask({ title, body, confirm, danger, run }) {
   const progress = { show: (text) => patch(status, text), isStopped: () => !dialog.open };
   const onsubmit = submitting(async (values) => {
     try {
-      const report = await run(values, progress);
-      dialog.close();
-      if (report) toast(report);
+      const outcome = await run(values, progress);
+      if (typeof outcome !== 'object') {
+        dialog.close();
+        if (outcome) toast(outcome);
+      } else if (dialog.open) {
+        ask(outcome, () => run(values, progress));
+      }
     } catch (error) {
-      if (dialog.open) throw error;
-      toastFailure(error, place);
+      if (!dialog.open) return toastFailure(error, place);
+      const isStale = error instanceof Problem && error.kind === 'stale-preview';
+      const renewed = isStale && (await again());
+      if (typeof renewed !== 'object' || !dialog.open) throw error;
+      showRefusal(ask(renewed, again), error);
     } finally {
       refresh();
     }
@@ -106,10 +126,35 @@ export function ask({ title, body, confirm, danger, run }) {
     button('Close', () => dialog.close()),
     h('button', { class: `button ${danger ? 'destroy' : 'primary'}` }, confirm),
   );
-  dialog.append(h('form', { onsubmit }, h('h2', {}, title), body, errorSlot(), status, buttons));
+  const form = h('form', { onsubmit }, h('h2', {}, title), body, errorSlot(), status, buttons);
+  dialog.append(form);
   dialog.onclose = () => dialog.remove();
   document.body.append(dialog);
   dialog.showModal();
+  return form;
+}
+
+/** A second click belongs to the first if it is at most this late and this far away. */
+const [doubleClickMs, doubleClickPixels] = [500, 8];
+
+/**
+ * Keeps the second click of a double click from all buttons. By then, another row or a dialog's
+ * button may be under the pointer.
+ * @param {MouseEvent} click
+ */
+export function ignoreSecondClick({ target, detail, x, y }) {
+  const isByPointer = detail > 0;
+  if (!isByPointer || !(target instanceof Element) || !target.closest('button')) return;
+  const end = () => {
+    clearTimeout(timer);
+    document.onpointermove = null;
+    document.body.classList.remove('settling');
+  };
+  const timer = setTimeout(end, doubleClickMs);
+  document.onpointermove = (to) => {
+    if (Math.hypot(to.x - x, to.y - y) > doubleClickPixels) end();
+  };
+  document.body.classList.add('settling');
 }
 
 /** Closes the open dialogs, whose actions belong to a page that the reader has left. */

@@ -1,18 +1,15 @@
 // Form fields, and the forms that filter a list.
 
 import { Problem, get, messageOf } from './api.js';
-import { find, h, patch } from './dom.js';
+import { h, patch } from './dom.js';
 import { current, go, href, withQuery } from './location.js';
+import { FieldError, formOf, valuesOf } from './submit.js';
 import { printable } from './text.js';
-import { earliestTime, fromInput, toInput, zone } from './time.js';
+import { earliestTime, toInput, zone } from './time.js';
 import { link, notice } from './widgets.js';
 
 /** @typedef {import('./dom.js').Child} Child */
 /** @typedef {import('./dom.js').Props} Props */
-/**
- * Returns the text of a form's field, or "" if there is no such field.
- * @typedef {(name: string) => string} Values
- */
 
 /**
  * Labels a control.
@@ -109,54 +106,26 @@ export function topicField(value, props = {}, hint) {
 }
 
 /**
- * @param {HTMLFormElement} form
- * @returns {Values}
+ * Returns a part of a form that applies to only some choices. For the others it is hidden and
+ * disabled, so the reader never sees a field that is ignored.
+ * @param {string} name of the field with the choice
+ * @param {string} choices separated by spaces
+ * @param {string} initial the choice with which the form starts
+ * @param {Child[]} children
  */
-export function valuesOf(form) {
-  const data = new FormData(form);
-  return (name) => {
-    const control = form.elements.namedItem(name);
-    const value = String(data.get(name) ?? '');
-    // FormData may change the line ends of a text area.
-    if (control instanceof HTMLTextAreaElement) return control.value;
-    if (!(control instanceof HTMLInputElement) || control.type !== 'datetime-local') return value;
-    // An unchanged field keeps its time, even in the hour that repeats when the clocks go back.
-    const isUnchanged = fromInput(value) === fromInput(control.defaultValue);
-    return (isUnchanged && control.dataset['ms']) || String(fromInput(value) ?? '');
-  };
+export function only(name, choices, initial, ...children) {
+  const hidden = !choices.split(' ').includes(initial);
+  const props = { 'data-if': name, 'data-is': choices, hidden, disabled: hidden };
+  return h('fieldset', props, ...children);
 }
 
-/** @param {Event} event */
-export const formOf = (event) => /** @type {HTMLFormElement} */ (event.currentTarget);
-
-/**
- * Returns the place in which submitting shows an error.
- */
-export const errorSlot = () => h('div', { class: 'error-slot', role: 'alert', 'data-own': true });
-
-/**
- * Returns a submit handler that runs an action once at a time, and shows its error in the form's
- * errorSlot.
- * @param {(values: Values) => Promise<void>} action
- */
-export function submitting(action) {
-  return async (/** @type {Event} */ event) => {
-    event.preventDefault();
-    const form = formOf(event);
-    // A form that has led to another page stays visible until that page has loaded.
-    if (form.closest('[aria-busy="true"]')) return;
-    const slot = find('.error-slot', form);
-    form.ariaBusy = 'true';
-    patch(slot, undefined);
-    try {
-      await action(valuesOf(form));
-    } catch (error) {
-      patch(slot, notice('bad', 'error', printable(messageOf(error), 1000)));
-    } finally {
-      form.ariaBusy = null;
-    }
-  };
-}
+document.addEventListener('input', ({ target }) => {
+  const { form, name, value } = /** @type {HTMLInputElement} */ (target);
+  for (const part of form?.querySelectorAll('fieldset') ?? []) {
+    if (part.dataset['if'] !== name) continue;
+    part.hidden = part.disabled = !part.dataset['is']?.split(' ').includes(value);
+  }
+});
 
 /**
  * Returns a form that puts its fields into the URL's query.
@@ -196,17 +165,19 @@ export function searchFilter(value, ...more) {
 }
 
 /**
- * Splits text into pairs, one for each line that is not blank.
- * @param {string} text
- * @param {string} what names a line in an error
+ * Splits the text of a field into pairs, one for each line that is not blank.
+ * @param {import('./submit.js').Values} values
+ * @param {string} field
  * @returns {[string, string][]}
  */
-export function pairsOf(text, what) {
-  const lines = text.split('\n').filter((line) => line.trim() !== '');
+export function pairsOf(values, field) {
+  const lines = values(field)
+    .split('\n')
+    .filter((line) => line.trim() !== '');
   return lines.map((line) => {
     const [, name, value] = /^\s*([^=:]+?)\s*[=:]\s*(.*?)\s*$/.exec(line) ?? [];
     if (name === undefined || value === undefined) {
-      throw new Error(`the ${what} "${printable(line)}" must have the form name=value`);
+      throw new FieldError(field, `the line "${printable(line)}" must have the form name=value`);
     }
     return [name, value];
   });

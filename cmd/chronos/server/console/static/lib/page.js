@@ -17,7 +17,8 @@
  * @property {import('./dom.js').Child} [summary] is shown below the title
  * @property {import('./dom.js').Child} [actions]
  * @property {import('./dom.js').Child} body
- * @property {number} [refreshMs] is absent if the page does not refresh by itself
+ * @property {number} refreshMs is never only if the content cannot become outdated
+ * @property {boolean} [isSearch] reads many records, so a slow one is repeated less often
  */
 
 /**
@@ -28,3 +29,4 @@
 /** The refresh intervals of live figures, and of lists that take more work for the server. */
 export const live = 2000;
 export const relaxed = 5000;
+export const never = Infinity;

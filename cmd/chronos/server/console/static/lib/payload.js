@@ -4,7 +4,7 @@ import { h } from './dom.js';
 import { current, withQuery } from './location.js';
 import { size } from './numbers.js';
 import { bytesOf, dataOf, hex, printable, userText } from './text.js';
-import { button, card, choice, columns, empty, muted, padded, row, table } from './widgets.js';
+import { button, card, choice, columns, message, muted, padded, row, table } from './widgets.js';
 
 /** @typedef {import('./text.js').Data} Data */
 /** @typedef {{value?: string, value_base64?: string}} HasValue */
@@ -66,8 +66,8 @@ function download(bytes) {
 /** @param {HasValue} record */
 function valueCard(record) {
   const value = dataOf(record.value, record.value_base64);
-  if (value === undefined) return card('Value', false, empty('The value is null.'));
-  if (value.length === 0) return card('Value', false, empty('The value is empty.'));
+  if (value === undefined) return card('Value', false, message('The value is null.'));
+  if (value.length === 0) return card('Value', false, message('The value is empty.'));
   const bytes = bytesOf(value);
   const views = isJSON(value) ? ['JSON', 'Text', 'Bytes'] : ['Text', 'Bytes'];
   const view =

@@ -2,6 +2,7 @@
 
 import { h } from './dom.js';
 import { icon } from './icons.js';
+import { boundOf } from './known.js';
 import { current, withQuery } from './location.js';
 import { count } from './numbers.js';
 
@@ -19,7 +20,7 @@ export const muted = (...children) => h('span', { class: 'muted' }, ...children)
 
 /**
  * @param {Child} label
- * @param {() => void} onclick
+ * @param {(event: Event) => void} onclick
  * @param {'' | 'primary' | 'danger' | 'small' | 'small danger'} style
  * @param {string} [name] the full name for screen readers, if several buttons have the same label
  */
@@ -50,8 +51,9 @@ export const badge = (label, tone = 'plain') => h('span', { class: `badge ${tone
  * Shows a count that needs attention unless it is 0.
  * @param {number | undefined} n
  * @param {Tone} tone
+ * @param {string} text
  */
-export const flagged = (n, tone) => (n ? badge(count(n), tone) : muted(count(n)));
+export const flagged = (n, tone, text = count(n)) => (n ? badge(text, tone) : muted(text));
 
 /**
  * @param {string} title
@@ -80,6 +82,10 @@ export function notice(tone, key, ...children) {
   return h('div', props, icon(tone === 'good' ? 'ok' : 'warning'), body);
 }
 
+/** @param {string[]} [texts] the warnings of a response */
+export const warnings = (texts = []) =>
+  texts.map((text) => notice('warn', text, `Warning: ${text}.`));
+
 /** @param {string[]} names of at least one partition */
 function offlineText(names) {
   return `Partition ${names[0]} ${names.length > 1 ? 'and others are' : 'is'} offline`;
@@ -87,7 +93,7 @@ function offlineText(names) {
 
 /**
  * Says that a response lacks the data of some brokers or partitions.
- * @param {{unreachable?: number[], offline?: string[], lagging?: boolean}} response
+ * @param {import('./known.js').Source} response
  */
 export function partial({ unreachable = [], offline = [], lagging = false }) {
   if (offline.length > 0) {
@@ -135,12 +141,12 @@ export function facts(values) {
 }
 
 /**
- * Shows an empty state, with the commands to try first.
+ * Fills a card with a message, and the commands to try.
  * @param {string} title
  * @param {Child} [text]
  * @param {string[]} commands
  */
-export function empty(title, text, ...commands) {
+export function message(title, text, ...commands) {
   return h(
     'div',
     { class: 'empty' },
@@ -148,6 +154,16 @@ export function empty(title, text, ...commands) {
     text && h('p', { class: 'muted' }, text),
     commands.length > 0 && h('pre', {}, commands.join('\n')),
   );
+}
+
+/**
+ * Says that a list is empty, unless its response is incomplete.
+ * @param {import('./known.js').Source} source
+ * @param {Parameters<typeof message>} content
+ */
+export function empty(source, ...content) {
+  if (boundOf(source) === 'exactly') return message(...content);
+  return message('This is unknown at the moment.', 'A part of the data cannot be read.');
 }
 
 /**

@@ -1,11 +1,13 @@
 // The ACLs.
 
 import { get, messageOf, pageSize, post } from '../lib/api.js';
-import { ask } from '../lib/dialog.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
-import { checkbox, field, input, searchFilter, select } from '../lib/forms.js';
+import { checkbox, field, input, only, searchFilter, select } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
 import { plural } from '../lib/numbers.js';
+import { relaxed } from '../lib/page.js';
+import { FieldError } from '../lib/submit.js';
 import { dataOf, printable, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
 import { withoutAuthorization } from './login.js';
@@ -33,10 +35,14 @@ function patternOf(name, pattern) {
   return { resource: name, pattern };
 }
 
-/** @param {import('../lib/forms.js').Values} values */
+/** @param {import('../lib/submit.js').Values} values */
 function aclsOf(values) {
   const principal = values('principal').trim();
-  const type = values('type');
+  const [type, name] = [values('type'), values('resource').trim()];
+  if (type === 'Cluster' && !['', clusterName].includes(name)) {
+    const reason = `a right on the cluster cannot be limited to "${printable(name, 60)}"`;
+    throw new FieldError('resource', `${reason}; choose another resource type, or remove the name`);
+  }
   const common = {
     principal:
       (/^group:/i.test(principal) ? 'Group:' : 'User:') + principal.replace(/^(user|group):/i, ''),
@@ -45,20 +51,25 @@ function aclsOf(values) {
     resource_type: type,
     ...(type === 'Cluster'
       ? { resource: clusterName, pattern: 'Literal' }
-      : patternOf(values('resource').trim(), values('pattern'))),
+      : patternOf(name, values('pattern'))),
   };
-  if (!common.resource) throw new Error('enter the name of the resource, or * for all');
+  if (!common.resource)
+    throw new FieldError('resource', 'enter the name of the resource, or * for all');
   const chosen = operations.filter((operation) => values(operation) !== '');
   if (chosen.length === 0) throw new Error('choose at least one operation');
   return chosen.map((operation) => ({ ...common, operation }));
 }
 
+/** @returns {import('../lib/dialog.js').Dialog} */
 function addACLs() {
+  const clusterRights =
+    'A right on the cluster has no name. Alter and All make an administrator, ' +
+    'who can manage users and grant any right on any topic.';
   const patterns = Object.entries({
     Literal: 'Exactly this name',
     Prefixed: 'Names with this prefix',
   });
-  ask({
+  return {
     title: 'Add ACLs',
     body: [
       ui.columns(
@@ -69,10 +80,16 @@ function addACLs() {
         ),
         field('Permission', select('permission', ['Allow', 'Deny'])),
         field('Resource type', select('type', resourceTypes)),
-        field('Resource name', input('resource'), '* means all. The cluster needs no name.'),
-        field('Match', select('pattern', patterns)),
+        field('Resource name', input('resource'), '* means all, and orders* is always a prefix.'),
+        only(
+          'type',
+          'Topic Group TransactionalId',
+          'Topic',
+          field('Match', select('pattern', patterns)),
+        ),
         field('Client address', input('host', { placeholder: 'Any' })),
       ),
+      only('type', 'Cluster', 'Topic', ui.notice('warn', 'cluster', clusterRights)),
       h(
         'fieldset',
         { class: 'radios' },
@@ -86,7 +103,7 @@ function addACLs() {
       const notes = warnings.map((warning) => printable(messageOf(warning), 500));
       return [`Added ${plural(created, 'ACL')}.`, ...notes].join(' ');
     },
-  });
+  };
 }
 
 /** @param {ACL} acl */
@@ -102,17 +119,19 @@ function sentenceOf(acl) {
 
 /** @param {ACL} acl */
 function deleteButton(acl) {
-  const confirm = () =>
-    ask({
-      title: 'Delete this ACL?',
-      body: h('p', {}, sentenceOf(acl)),
-      confirm: 'Delete ACL',
-      danger: true,
-      async run() {
-        const { deleted } = await post('/v1/acls/delete', {}, { acls: [acl] });
-        return `Deleted ${plural(deleted, 'ACL')}.`;
-      },
-    });
+  const confirm = act(() => ({
+    title: 'Delete this ACL?',
+    body: [
+      h('p', {}, sentenceOf(acl)),
+      acl.permission === 'Deny' && ui.notice('warn', 'deny', 'Other ACLs may then allow this.'),
+    ],
+    confirm: 'Delete ACL',
+    danger: true,
+    async run() {
+      const { deleted } = await post('/v1/acls/delete', {}, { acls: [acl] });
+      return `Deleted ${plural(deleted, 'ACL')}.`;
+    },
+  }));
   return ui.row(ui.button('Delete', confirm, 'small danger', `Delete: ${sentenceOf(acl)}`));
 }
 
@@ -135,8 +154,8 @@ export async function aclsPage({ query: { search, cursor }, session }) {
     isAdministrator(session) && ['Actions', deleteButton, 'actions'],
   ]);
   const none = search
-    ? ui.empty('No ACL matches.')
-    : ui.empty(
+    ? ui.message('No ACL matches.')
+    : ui.message(
         'There are no ACLs.',
         'Add one here, or in a terminal:',
         'chronos acl create billing read topic:orders',
@@ -145,11 +164,13 @@ export async function aclsPage({ query: { search, cursor }, session }) {
     title: 'Security',
     summary:
       'A request needs an ACL that allows it, and none that denies it. Super users need none.',
-    actions: isAdministrator(session) && ui.button([icon('plus'), 'Add ACLs'], addACLs, 'primary'),
+    actions:
+      isAdministrator(session) && ui.button([icon('plus'), 'Add ACLs'], act(addACLs), 'primary'),
     body: [
       securityHead(session, 'acls'),
       searchFilter(search),
       ui.card('ACLs', false, page.acls.length > 0 ? list : none, ui.pager(page.next_cursor)),
     ],
+    refreshMs: relaxed,
   };
 }

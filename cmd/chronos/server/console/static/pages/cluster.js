@@ -147,13 +147,13 @@ function replicasCard(groups) {
   return ui.card(
     'Replicas out of sync',
     shownOf(troubled),
-    troubled.length > 0 ? list : ui.empty('All replicas are in sync.'),
+    troubled.length > 0 ? list : ui.message('All replicas are in sync.'),
   );
 }
 
-/** @param {Broker[]} brokers */
-function certificatesCard(brokers) {
-  const all = brokers
+/** @param {Schemas['BrokerList']} response */
+function certificatesCard(response) {
+  const all = response.brokers
     .flatMap(({ node, certificates }) => certificates.map((one) => ({ node, ...one })))
     .sort((a, b) => a.expires_ms - b.expires_ms);
   const validity = (/** @type {number} */ left) =>
@@ -170,6 +170,7 @@ function certificatesCard(brokers) {
     ['State', (c) => validity(c.expires_ms - now())],
   ]);
   const none = ui.empty(
+    response,
     'TLS is off.',
     'To turn it on, start with this command:',
     'chronos secure ./sec --host localhost',
@@ -219,7 +220,7 @@ export async function clusterPage({ session }) {
       brokersCard(brokers, cluster, mayChange),
       groups && movingCard(groups),
       groups && replicasCard(groups),
-      certificatesCard(brokers),
+      certificatesCard(list),
     ],
     refreshMs: operations.some(isRunning) ? live : relaxed,
   };

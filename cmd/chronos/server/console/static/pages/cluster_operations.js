@@ -1,7 +1,7 @@
 // Drains, removes and balances brokers, and shows the progress of those operations.
 
-import { post } from '../lib/api.js';
-import { act, ask } from '../lib/dialog.js';
+import { get, post } from '../lib/api.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
 import { count, duration, plural, size, sum } from '../lib/numbers.js';
 import { relative } from '../lib/time.js';
@@ -59,20 +59,19 @@ function outlookOf({ ended_ms: ended, waits_for: waitsFor, time_left_ms: left })
 
 /** @param {Operation} operation */
 function cancelButton(operation) {
-  const cancel = () =>
-    ask({
-      title: `Cancel operation ${operation.id}?`,
-      body: h(
-        'p',
-        {},
-        `${nameOf(operation)}: finished moves stay as they are, and unfinished copies are deleted.`,
-      ),
-      confirm: 'Cancel the operation',
-      async run() {
-        await post('/v1/cluster/cancel', {}, { operation: operation.id });
-        return `Operation ${operation.id} is cancelled.`;
-      },
-    });
+  const cancel = act(() => ({
+    title: `Cancel operation ${operation.id}?`,
+    body: h(
+      'p',
+      {},
+      `${nameOf(operation)}: finished moves stay as they are, and unfinished copies are deleted.`,
+    ),
+    confirm: 'Cancel the operation',
+    async run() {
+      await post('/v1/cluster/cancel', {}, { operation: operation.id });
+      return `Operation ${operation.id} is cancelled.`;
+    },
+  }));
   const label = h('span', { class: 'unbroken' }, 'Cancel');
   return ui.button(label, cancel, 'small', `Cancel operation ${operation.id}`);
 }
@@ -102,8 +101,8 @@ export function operationsCard(all, mayChange) {
  * Shows what a plan copies, and the load of each broker before and after it.
  * @param {Plan} plan
  */
-function planView({ moves, bytes, before, after, warnings = [] }) {
-  const notices = warnings.map((text) => ui.notice('warn', text, `Warning: ${text}.`));
+function planView({ moves, bytes, before, after, warnings }) {
+  const notices = ui.warnings(warnings);
   if (moves.length === 0) return [h('p', {}, 'No replica needs to move.'), ...notices];
   /**
    * @param {'replicas' | 'leaders' | 'bytes' | 'free_bytes'} key
@@ -150,29 +149,54 @@ function reportOf({ operation, resumed, warnings }) {
 async function balance() {
   const plan = await post('/v1/cluster/balance', {}, { dry_run: true });
   if (plan.resumed || plan.moves.length === 0) return reportOf(plan);
-  ask({
+  return {
     title: 'Balance the cluster?',
     body: planView(plan),
     confirm: 'Start balancing',
     run: async () => reportOf(await post('/v1/cluster/balance', {}, {})),
-  });
-  return undefined;
+  };
 }
 
 export const balanceButton = () => ui.button('Balance', act(balance));
+
+/**
+ * Names the other brokers that are down, on which the safety of a change to one broker depends.
+ * @param {number} broker
+ */
+async function downNotice(broker) {
+  const { brokers } = await get('/v1/brokers');
+  const down = brokers.filter(({ node, state }) => node !== broker && state === 'down');
+  const text = down.map(({ node }) => `Broker ${node} is down.`).join(' ');
+  return down.length > 0 && ui.notice('bad', 'down', text);
+}
+
+/**
+ * @param {number} broker
+ * @param {NonNullable<Schemas['Drain']['needed_by']>} needed
+ */
+function neededNotice(broker, { metadata, partitions }) {
+  const parts = [
+    partitions > 0 && plural(partitions, 'partition'),
+    metadata && "the cluster's metadata",
+  ];
+  const text =
+    `Do not stop broker ${broker}. Without it, ${parts.filter(Boolean).join(' and ')} ` +
+    'would go offline or refuse writes.';
+  return ui.notice('bad', 'needed', text);
+}
 
 /** @param {number} broker */
 async function remove(broker) {
   const request = { brokers: [broker] };
   const plan = await post('/v1/cluster/remove', {}, { ...request, dry_run: true });
   const warning = `Once its replicas have moved, broker ${broker} leaves the cluster for good. It cannot return with its data directory.`;
-  ask({
+  return {
     title: `Remove broker ${broker}?`,
-    body: [h('p', {}, warning), planView(plan)],
+    body: [h('p', {}, warning), await downNotice(broker), planView(plan)],
     confirm: `Remove broker ${broker}`,
     danger: true,
     run: async () => reportOf(await post('/v1/cluster/remove', {}, request)),
-  });
+  };
 }
 
 /** @param {number} broker */
@@ -192,26 +216,26 @@ async function drain(broker) {
     led(() => true),
     'partition',
   )}. A drained broker hands over its leaderships and keeps its replicas. It stays drained after a restart.`;
-  ask({
+  return {
     title: `Drain broker ${broker}?`,
     body: [
       h('p', {}, effect),
       handovers.length > 0 && ui.lines(handovers),
       kept > 0 && ui.notice('warn', 'kept', keeps),
-      !!needed_by &&
-        ui.notice('warn', 'needed', 'It must not stop, because writes would fail without it.'),
+      await downNotice(broker),
+      needed_by && neededNotice(broker, needed_by),
     ],
     confirm: `Drain broker ${broker}`,
     async run() {
       await post('/v1/cluster/drain', {}, { broker });
       return `Broker ${broker} is handing over its leaderships.`;
     },
-  });
+  };
 }
 
 /** @param {number} broker */
 function undoDrain(broker) {
-  ask({
+  return {
     title: `Undo the drain of broker ${broker}?`,
     body: h(
       'p',
@@ -223,7 +247,7 @@ function undoDrain(broker) {
       await post('/v1/cluster/drain', {}, { broker, undo: true });
       return `Broker ${broker} can lead partitions again.`;
     },
-  });
+  };
 }
 
 /**
@@ -233,7 +257,12 @@ function undoDrain(broker) {
 export function brokerButtons(broker, isDrained) {
   return ui.row(
     isDrained
-      ? ui.button('Undo drain', () => undoDrain(broker), 'small', `Undo drain of broker ${broker}`)
+      ? ui.button(
+          'Undo drain',
+          act(() => undoDrain(broker)),
+          'small',
+          `Undo drain of broker ${broker}`,
+        )
       : ui.button(
           'Drain',
           act(() => drain(broker)),

@@ -1,17 +1,21 @@
 // Consumer groups: the list, one group's lag, and the reset of its offsets.
 
 import { get, pageSize, post } from '../lib/api.js';
-import { ask } from '../lib/dialog.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
-import { field, input, searchFilter, select, timeField } from '../lib/forms.js';
+import { field, input, only, searchFilter, select, timeField } from '../lib/forms.js';
+import { amount, boundOf } from '../lib/known.js';
 import { href } from '../lib/location.js';
 import { count, plural, sum } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
+import { preview } from '../lib/preview.js';
+import { FieldError } from '../lib/submit.js';
 import { dataOf, printable, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {import('../lib/text.js').Data} Data */
+/** @typedef {import('../lib/dialog.js').Dialog} Dialog */
 
 /** The members and the preview of a reset show this many rows. */
 const rowsMax = 100;
@@ -37,20 +41,21 @@ export async function groupsPage({ query: { search, cursor } }) {
     ['Group', (g) => ui.link(href(['groups', g.name]), userText(g.name))],
     ['State', stateBadge],
     ['Topics', (g) => printable(g.topics.join(', '))],
-    // A stable group has members, so 0 means that the reader may not describe it.
-    ['Members', (g) => (g.state === 'Stable' && !g.members ? '–' : count(g.members)), 'number'],
+    // Only an empty group has no members. For any other, 0 means that they are unknown.
+    ['Members', (g) => (g.state !== 'Empty' && !g.members ? '–' : count(g.members)), 'number'],
     ['Lag', (g) => lagBar(g.lag, groups), 'wide'],
   ]);
   const none = search
-    ? ui.empty('No group matches.')
+    ? ui.empty(page, 'No group matches.')
     : ui.empty(
+        page,
         'There are no consumer groups.',
         'This command reads a topic as a member of a group:',
         'kcat -b 127.0.0.1:9092 -G readers demo',
       );
   return {
     title: 'Consumer groups',
-    summary: 'The lag of a group is the number of records that it has not committed yet.',
+    summary: 'The lag of a group is the number of offsets that it has not committed yet.',
     body: [
       ui.partial(page),
       searchFilter(search),
@@ -60,11 +65,11 @@ export async function groupsPage({ query: { search, cursor } }) {
   };
 }
 
-/** @param {import('../lib/forms.js').Values} values */
+/** @param {import('../lib/submit.js').Values} values */
 function resetOf(values) {
   const [to, offset, time, partition] = ['to', 'offset', 'time', 'partition'].map(values);
-  if (to === 'offset' && !offset) throw new Error('enter the offset');
-  if (to === 'time' && !time) throw new Error('enter the time');
+  if (to === 'offset' && !offset) throw new FieldError('offset', 'enter the offset');
+  if (to === 'time' && !time) throw new FieldError('time', 'enter the time');
   return {
     topic: values('topic').trim() || undefined,
     partition: partition ? Number(partition) : undefined,
@@ -79,25 +84,26 @@ function resetOf(values) {
 /**
  * @param {Data} group
  * @param {ReturnType<typeof resetOf>} reset
- * @param {Schemas['ShareMoves']['moves']} moves
- * @param {string[]} warnings
+ * @returns {Promise<Dialog>}
  */
-function confirmReset(group, reset, moves, warnings) {
+async function confirmReset(group, reset) {
+  const { found, apply } = await preview((fields) =>
+    post('/v1/groups/{group}/reset', { group }, { ...reset, ...fields }),
+  );
+  const { moves } = found;
+  // Transaction markers and compacted records have offsets too.
   const changes = moves.map(({ from, to }) => to - (from ?? to));
-  const again = plural(-sum(changes.filter((n) => n < 0)) || 0, 'record');
-  const skipped = plural(sum(changes.filter((n) => n > 0)), 'record');
+  const again = amount(-sum(changes.filter((n) => n < 0)) || 0, 'at most', 'record');
+  const skipped = amount(sum(changes.filter((n) => n > 0)), 'at most', 'record');
   const partitions = plural(moves.length, 'partition');
   const uncounted = moves.filter(({ from }) => typeof from !== 'number').length;
-  ask({
+  return {
     title: `Reset ${partitions}?`,
     body: [
       h('p', {}, `The group will read ${again} again, and skip ${skipped}.`),
       uncounted > 0 &&
         h('p', {}, `That leaves out ${plural(uncounted, 'partition')} without a committed offset.`),
-      'to' in reset &&
-        reset.to === 'latest' &&
-        h('p', {}, 'It will also skip the records that arrive until you confirm.'),
-      ...warnings.map((text) => ui.notice('warn', text, `Warning: ${text}.`)),
+      ui.warnings(found.warnings),
       ui.table(moves.slice(0, rowsMax), (m) => `${m.topic} ${m.partition}`, [
         ['Topic', (m) => m.topic],
         ['Partition', (m) => m.partition, 'number'],
@@ -108,54 +114,45 @@ function confirmReset(group, reset, moves, warnings) {
     ],
     confirm: `Reset ${partitions}`,
     danger: true,
-    async run() {
-      const done = await post('/v1/groups/{group}/reset', { group }, reset);
-      return `Reset ${plural(done.moves.length, 'partition')}.`;
-    },
-  });
+    run: (_, progress) =>
+      apply(progress, (done) => `Reset ${plural(done.moves.length, 'partition')}.`),
+  };
 }
 
-/** @param {Data} group */
+/**
+ * @param {Data} group
+ * @returns {Dialog}
+ */
 function previewReset(group) {
-  const offset = field('Offset', input('offset', { type: 'number', min: 0 }));
-  const time = timeField('Time', 'time');
-  offset.hidden = time.hidden = true;
-  const onchange = (/** @type {Event} */ event) => {
-    const { value } = /** @type {HTMLSelectElement} */ (event.currentTarget);
-    [offset.hidden, time.hidden] = [value !== 'offset', value !== 'time'];
-  };
   const targets = {
     earliest: 'The oldest record',
     latest: 'The end',
     time: 'A time',
     offset: 'An offset',
   };
-  ask({
+  return {
     title: 'Reset the offsets',
     body: [
       field('Topic', input('topic', { placeholder: 'All topics of the group' })),
       field('Partition', input('partition', { type: 'number', min: 0, placeholder: 'All' })),
-      field('Reset to', select('to', Object.entries(targets), 'earliest', { onchange })),
-      offset,
-      time,
+      field('Reset to', select('to', Object.entries(targets), 'earliest')),
+      only(
+        'to',
+        'offset',
+        'earliest',
+        field('Offset', input('offset', { type: 'number', min: 0 })),
+      ),
+      only('to', 'time', 'earliest', timeField('Time', 'time')),
     ],
     confirm: 'Preview',
-    async run(values, progress) {
-      const reset = resetOf(values);
-      const { moves, warnings = [] } = await post(
-        '/v1/groups/{group}/reset',
-        { group },
-        { ...reset, dry_run: true },
-      );
-      if (!progress.isStopped()) confirmReset(group, reset, moves, warnings);
-    },
-  });
+    run: async (values) => confirmReset(group, resetOf(values)),
+  };
 }
 
 /** @type {import('../lib/page.js').Page} */
 export async function groupPage({ params: [group = ''], query: { cursor } }) {
   const detail = await get('/v1/groups/{group}', { group, cursor, limit: pageSize });
-  const { members, partitions, unknown_lag_partitions: isPartial } = detail;
+  const { members, partitions } = detail;
   const offsets = ui.table(partitions, (p) => `${p.topic} ${p.partition}`, [
     ['Topic', ({ topic }) => ui.link(href(['topics', topic]), topic)],
     ['Partition', (p) => p.partition, 'number'],
@@ -180,27 +177,30 @@ export async function groupPage({ params: [group = ''], query: { cursor } }) {
     title: group,
     parents,
     badges: stateBadge(detail),
-    actions: ui.button('Reset offsets', () => previewReset(group)),
+    actions: ui.button(
+      'Reset offsets',
+      act(() => previewReset(group)),
+    ),
     body: [
       ui.partial(detail),
       ui.figures([
         {
           label: 'Lag',
-          value: `${isPartial ? 'at least ' : ''}${count(detail.lag)}`,
-          note: 'records behind the end',
+          value: amount(detail.lag, boundOf(detail)),
+          note: 'offsets behind the end',
         },
         { label: 'Members', value: count(members.length), note: `${detail.type} protocol` },
       ]),
       ui.card(
         'Lag by partition',
         false,
-        partitions.length > 0 ? offsets : ui.empty('The group has no committed offsets.'),
+        partitions.length > 0 ? offsets : ui.empty(detail, 'The group has no committed offsets.'),
         ui.pager(detail.next_cursor),
       ),
       ui.card(
         'Members',
         members.length > rowsMax && ui.muted(`first ${rowsMax}`),
-        members.length > 0 ? clients : ui.empty('No consumer is connected.'),
+        members.length > 0 ? clients : ui.message('No consumer is connected.'),
       ),
     ],
     refreshMs: relaxed,

@@ -5,7 +5,7 @@ import { h } from '../lib/dom.js';
 import { field, filters, input, refusedFilter, topicField } from '../lib/forms.js';
 import { current, href, withQuery } from '../lib/location.js';
 import { count, duration, plural } from '../lib/numbers.js';
-import { relaxed } from '../lib/page.js';
+import { never, relaxed } from '../lib/page.js';
 import { reasonEnds } from '../lib/reason.js';
 import { dataOf, printable, userText } from '../lib/text.js';
 import { dateTime, relative, time } from '../lib/time.js';
@@ -206,11 +206,12 @@ function lastFailure(queue) {
 
 /** @param {Story} story */
 function fateCard({ topic, fate, summary, pending, queues }) {
-  const runs = pending.map(({ partition, position, due_ms: due, recurring }) =>
+  const runs = pending.map(({ partition, position, due_ms: due, recurring, paused }) =>
     h(
       'p',
       {},
-      `${recurring ? 'The next run' : 'It'} is due on ${dateTime(due)}, ${relative(due)}. `,
+      !paused &&
+        `${recurring ? 'The next run' : 'It'} is due on ${dateTime(due)}, ${relative(due)}. `,
       ui.link(href(['pending', topic, partition, position]), 'Open the pending record'),
     ),
   );
@@ -245,7 +246,7 @@ function storyOf(story) {
   const none = story.history_off
     ? 'This topic keeps no history.'
     : 'History has no event of this record.';
-  const list = events.length > 0 ? tableOf(events.map((e) => lineOf(story, e))) : ui.empty(none);
+  const list = events.length > 0 ? tableOf(events.map((e) => lineOf(story, e))) : ui.message(none);
   return h(
     'div',
     { class: 'stack story', 'data-key': `topic ${topic}` },
@@ -275,7 +276,7 @@ function gapsOf({ incomplete, gaps = [], omitted_gaps: more }) {
  * @param {Schemas['History']} history
  * @param {string | undefined} topic
  */
-function nothingFound({ id, id_base64: base64, summary, searched }, topic) {
+function nothingFound({ id, id_base64: base64, summary, searched, incomplete }, topic) {
   const { topics, topics_off: off = 0, since_ms: since, latest_since_ms: latest } = searched;
   const [title = '', ...advice] = summary.split(/(?<=\.) /);
   const text = [
@@ -293,7 +294,12 @@ function nothingFound({ id, id_base64: base64, summary, searched }, topic) {
     topic && ui.linkButton('Search all topics', historyHref(dataOf(id, base64) ?? '')),
     id && ui.linkButton('Find pending IDs that start with it', href(['pending'], { topic, id })),
   );
-  return h('div', { class: 'card', 'data-key': 'none' }, ui.empty(title, text), ways);
+  return h(
+    'div',
+    { class: 'card', 'data-key': 'none' },
+    ui.empty({ partial: !!incomplete }, title, text),
+    ways,
+  );
 }
 
 /**
@@ -322,8 +328,8 @@ export async function historyPage({ query: { id, id_base64: base64, topic: typed
   );
   if (!id && !base64) {
     const text = 'The history shows whether its record was delivered, and what each queue did.';
-    const hint = h('div', { class: 'card' }, ui.empty('Enter a schedule ID.', text));
-    return { title: 'History', body: [form, hint] };
+    const hint = h('div', { class: 'card' }, ui.message('Enter a schedule ID.', text));
+    return { title: 'History', body: [form, hint], refreshMs: never };
   }
   try {
     const history = await lookUp(id, base64, topic, cursor || undefined);
@@ -340,6 +346,6 @@ export async function historyPage({ query: { id, id_base64: base64, topic: typed
       refreshMs: relaxed,
     };
   } catch (error) {
-    return { title: 'History', body: [form, refusedFilter(error)] };
+    return { title: 'History', body: [form, refusedFilter(error)], refreshMs: relaxed };
   }
 }

@@ -1,9 +1,10 @@
 // The ways to the history of a schedule ID: the search box of every page, and links.
 
 import { h } from '../lib/dom.js';
-import { field, formOf, input, valuesOf } from '../lib/forms.js';
+import { field, input } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
 import { go, href } from '../lib/location.js';
+import { formOf, valuesOf } from '../lib/submit.js';
 import { base64Of, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
 

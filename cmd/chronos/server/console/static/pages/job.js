@@ -1,7 +1,7 @@
 // One job of a share group, and the changes to it.
 
 import { Problem, get, post, remove } from '../lib/api.js';
-import { act, ask } from '../lib/dialog.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
 import { go, href } from '../lib/location.js';
 import { relaxed } from '../lib/page.js';
@@ -65,6 +65,7 @@ export function jobButtons(group, job, isInList) {
   const { topic, partition, offset, state } = job;
   const params = { group, topic, partition, offset, dead_letter: deadLetterOf(job) };
   const name = jobName(job);
+  const [key, id] = [dataOf(job.key, job.key_base64), dataOf(job.id, job.id_base64)];
   const finish = (/** @type {Schemas['JobChange']} */ { done, reason }) => {
     if (!done) throw new Error(`the job was not changed: ${reason}`);
     if (!isInList) go(href(['queues', group]));
@@ -75,21 +76,23 @@ export function jobButtons(group, job, isInList) {
       ? `Job ${name} was queued again, as a new job. When a worker finishes it, it counts as completed.`
       : `Job ${name} is ready for a worker.`;
   });
-  const drop = () =>
-    ask({
-      title: `Drop job ${name}?`,
-      body: h(
-        'p',
-        {},
-        'No worker will get this job, and no redrive sends it. This cannot be undone.',
-      ),
-      confirm: 'Drop job',
-      danger: true,
-      async run() {
-        finish(await remove(path, params));
-        return `Job ${name} is dropped.`;
-      },
-    });
+  const drop = act(() => ({
+    title: `Drop job ${name}?`,
+    body: [
+      ui.facts({
+        State: stateBadge(job),
+        Key: key && userText(key),
+        'Schedule ID': id && userText(id),
+      }),
+      h('p', {}, 'No worker will get this job, and no redrive sends it. This cannot be undone.'),
+    ],
+    confirm: 'Drop job',
+    danger: true,
+    async run() {
+      finish(await remove(path, params));
+      return `Job ${name} is dropped.`;
+    },
+  }));
   const isSettled = state === 'dead' ? job.dead_letter !== undefined : state !== 'acquired';
   const canRetry = isSettled && (state === 'dead' || state === 'waiting');
   if (isInList) {
@@ -177,7 +180,7 @@ export async function jobPage({ params: [group = '', topic, partition, offset], 
       ui.link(href(['history'], { topic: printable(topic ?? '', 300) }), 'history'),
       ' says which.',
     ];
-    const body = h('div', { class: 'card' }, ui.empty('This job is not in the queue.', text));
-    return { title: 'Job not in the queue', parents, body };
+    const body = h('div', { class: 'card' }, ui.message('This job is not in the queue.', text));
+    return { title: 'Job not in the queue', parents, body, refreshMs: relaxed };
   }
 }

@@ -2,23 +2,25 @@
 
 import { post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { errorSlot, field, input, submitting } from '../lib/forms.js';
+import { field, input } from '../lib/forms.js';
 import { current, go, refresh, withQuery } from '../lib/location.js';
 import { beginLogin, forgetLoginFailure, loginFailure } from '../lib/oidc.js';
+import { never } from '../lib/page.js';
+import { FieldError, errorSlot, submitting } from '../lib/submit.js';
 import { base64Of, printable } from '../lib/text.js';
-import { empty, link, notice } from '../lib/widgets.js';
+import { link, message, notice } from '../lib/widgets.js';
 
 /**
  * Returns what a page about security shows on a server without authorization.
  * @param {string} title
  */
 export function withoutAuthorization(title) {
-  const body = empty(
+  const body = message(
     'Authorization is off, so this server has no ACLs, and manages no users.',
     'To turn on TLS, users and ACLs, start with this command:',
     'chronos secure ./sec --host localhost',
   );
-  return { title, body: h('div', { class: 'card' }, body) };
+  return { title, body: h('div', { class: 'card' }, body), refreshMs: never };
 }
 
 function singleSignOn() {
@@ -41,7 +43,8 @@ export async function loginPage({ query, session }) {
     const token = values('token')
       .trim()
       .replace(/^bearer\s+/i, '');
-    if (/[^!-~]/.test(token)) throw new Error('a token has no spaces or special characters');
+    if (/[^!-~]/.test(token))
+      throw new FieldError('token', 'a token has no spaces or special characters');
     const credentials = usesToken
       ? `Bearer ${token}`
       : `Basic ${base64Of(`${values('user').trim()}:${values('password')}`)}`;
@@ -79,5 +82,6 @@ export async function loginPage({ query, session }) {
     title: 'Log in',
     summary: `${ways} Your ACLs decide what you can see.`,
     body: [session.oidc === true && singleSignOn(), form],
+    refreshMs: never,
   };
 }

@@ -3,8 +3,9 @@
 import { get, pageSize } from '../lib/api.js';
 import { chartOf, lineChart } from '../lib/charts.js';
 import { h } from '../lib/dom.js';
+import { amount, boundOf } from '../lib/known.js';
 import { current, href, refresh } from '../lib/location.js';
-import { compact, count, duration, plural, second, size, sum } from '../lib/numbers.js';
+import { compact, count, duration, second, size, sum } from '../lib/numbers.js';
 import { live } from '../lib/page.js';
 import { printable } from '../lib/text.js';
 import { dateTime, relative } from '../lib/time.js';
@@ -22,7 +23,7 @@ const recentMs = 10_000;
 /** The dead jobs are counted this often, because that asks every share group. */
 const queuesMs = 30_000;
 
-/** @type {WeakMap<object, {askedAt: number, dead?: number, isPartial?: boolean}>} */
+/** @type {WeakMap<object, {askedAt: number, dead?: number, bound?: import('../lib/known.js').Bound}>} */
 const queueCounts = new WeakMap();
 
 /**
@@ -36,11 +37,13 @@ function deadJobs(visit) {
   if (performance.now() - known.askedAt < queuesMs) return known;
   known.askedAt = performance.now();
   get('/v1/shares', { counts: true, limit: pageSize }).then(
-    ({ groups, next_cursor: more, unreachable }) => {
+    (page) => {
+      const { groups } = page;
       const isFirst = known.dead === undefined;
       known.dead = sum(groups.map((group) => group.jobs?.dead ?? 0));
-      known.isPartial =
-        !!(more || unreachable) || groups.some((group) => group.jobs?.dead === undefined);
+      const partial = !!page.next_cursor || groups.some((group) => group.jobs?.dead === undefined);
+      const isEstimate = groups.some((group) => group.jobs?.dead_is_estimate);
+      known.bound = boundOf(page, { partial, lagging: isEstimate });
       if (isFirst && current().path === '') refresh();
     },
     () => delete known.dead, // The page of the queues reports the cause.
@@ -75,10 +78,13 @@ function lastBackup(visit) {
   return known.last;
 }
 
-/** @param {LastBackup | undefined} last */
-function backupFigure(last) {
+/**
+ * @param {LastBackup | undefined} last
+ * @param {Overview} overview
+ */
+function backupFigure(last, { unreachable }) {
   const label = 'Last backup';
-  if (!last) return { label, value: '–', note: 'not known' };
+  if (!last || (!last.backup && unreachable)) return { label, value: 'unknown' };
   if (!last.backup) return { label, value: 'None', note: 'see chronos backup' };
   const { taken_at_ms: at } = last.backup;
   return { label, value: relative(at), note: dateTime(at) };
@@ -131,31 +137,42 @@ function charts(traffic, now) {
  * @param {ReturnType<typeof deadJobs>} queues
  * @param {ReturnType<typeof backupFigure> | undefined} backup
  */
-function headlines({ pending, topics_with_pending: topics, traffic }, { dead, isPartial }, backup) {
+function headlines(overview, { dead, bound: deadBound = 'exactly' }, backup) {
+  const { pending, topics_with_pending: topics, traffic } = overview;
+  const bound = boundOf(overview);
   const recent = traffic?.points.slice(-Math.ceil(recentMs / traffic.step_ms)) ?? [];
-  const rate = (/** @type {'produced' | 'scheduled' | 'delivered' | 'consumed'} */ field) =>
-    compact(sum(recent.map((point) => point[field])) / Math.max(1, recent.length));
+  const rate = (/** @type {'produced' | 'scheduled' | 'delivered'} */ field) => {
+    const mean = sum(recent.map((point) => point[field])) / Math.max(1, recent.length);
+    return amount(mean, bound, (n) => `${compact(n)}/s`);
+  };
   const lateness = recent.flatMap((point) => point.lateness_p99_ms ?? []);
   return ui.figures([
-    { label: 'Pending records', value: count(pending), note: `in ${plural(topics, 'topic')}` },
+    {
+      label: 'Pending records',
+      value: amount(pending, bound),
+      note: `in ${amount(topics, bound, 'topic')}`,
+    },
     traffic && {
       label: 'Produced',
-      value: `${rate('produced')}/s`,
-      note: `${rate('scheduled')}/s are scheduled`,
+      value: rate('produced'),
+      note: bound === 'exactly' && `${rate('scheduled')} are scheduled`,
     },
     traffic && {
       label: 'Delivered',
-      value: `${rate('delivered')}/s`,
+      value: rate('delivered'),
       note: 'records that were due',
     },
     traffic && {
       label: 'Lateness',
       value: lateness.length > 0 ? duration(Math.max(...lateness)) : '–',
-      note: lateness.length > 0 ? '99th percentile' : `no deliveries in ${duration(recentMs)}`,
+      note:
+        lateness.length > 0
+          ? '99th percentile'
+          : `no ${bound === 'exactly' ? '' : 'known '}deliveries in ${duration(recentMs)}`,
     },
     {
       label: 'Dead jobs',
-      value: `${count(dead)}${dead !== undefined && isPartial ? '+' : ''}`,
+      value: amount(dead, deadBound),
       note: ui.link(href(['queues']), 'Show the queues'),
       tone: !!dead && 'bad',
     },
@@ -164,17 +181,22 @@ function headlines({ pending, topics_with_pending: topics, traffic }, { dead, is
 }
 
 /** @param {Overview} overview */
-function pendingByTopic({ topics }) {
+function pendingByTopic(overview) {
+  const { topics } = overview;
   const most = Math.max(...topics.map((one) => one.pending));
   const nextDue = (/** @type {number | undefined} */ ms) =>
     ms === undefined ? ui.muted('–') : h('span', { title: dateTime(ms) }, relative(ms));
   const list = ui.table(topics, (one) => one.topic, [
     ['Topic', ({ topic }) => ui.link(href(['pending'], { topic }), topic)],
-    ['Pending', (one) => ui.measured(count(one.pending), ui.bar(one.pending / most)), 'wide'],
+    [
+      'Pending',
+      (one) => ui.measured(amount(one.pending, boundOf(overview)), ui.bar(one.pending / most)),
+      'wide',
+    ],
     ['Next due', (x) => (x.paused ? ui.badge('Paused', 'warn') : nextDue(x.next_due_ms)), 'number'],
   ]);
   const more = ui.link(href(['timeline']), 'Timeline');
-  return ui.card('Pending by topic', more, topics.length > 0 ? list : noPendingRecords());
+  return ui.card('Pending by topic', more, topics.length > 0 ? list : noPendingRecords(overview));
 }
 
 /** A limit is close, and its remedy is shown, from this fraction on. */
@@ -219,7 +241,7 @@ export async function overviewPage({ visit }) {
     body: [
       ui.partial(overview),
       health?.conditions.map(conditionNotice),
-      headlines(overview, queues, health && backupFigure(lastBackup(visit))),
+      headlines(overview, queues, health && backupFigure(lastBackup(visit), overview)),
       traffic && charts(traffic, overview.now_ms),
       ui.columns(pendingByTopic(overview), limits && limitsCard(limits)),
     ],

@@ -1,13 +1,16 @@
 // The list of pending records, and the changes to all records that match its filter.
 
-import { Problem, get, post, search, pageSize } from '../lib/api.js';
-import { act, ask } from '../lib/dialog.js';
+import { Problem, get, messageOf, pageSize, post, search } from '../lib/api.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
 import { field, filters, input, refusedFilter, timeField, topicField } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
+import { amount, boundOf } from '../lib/known.js';
 import { href, integerOf, withQuery } from '../lib/location.js';
 import { count, plural, size } from '../lib/numbers.js';
 import { live, relaxed } from '../lib/page.js';
+import { preview } from '../lib/preview.js';
+import { FieldError } from '../lib/submit.js';
 import { dataOf, userText } from '../lib/text.js';
 import { dateTime, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
@@ -16,13 +19,10 @@ import * as actions from './pending_actions.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {ReturnType<typeof filterOf>} Filter */
-/** @typedef {Awaited<ReturnType<typeof countMatches>>} Matches */
+/** @typedef {import('../lib/dialog.js').Dialog} Dialog */
 
 /** A bulk change reaches this many records in one request. */
 const batchSize = 1000;
-
-/** Counting stops after this many requests, and the dialog then says "at least". */
-const countRequestsMax = 50;
 
 /** @param {Record<string, string>} query */
 function filterOf(query) {
@@ -33,35 +33,6 @@ function filterOf(query) {
     due_from: integerOf(query['due_from']),
     due_to: integerOf(query['due_to']),
   };
-}
-
-/**
- * @param {Filter} filter
- * @param {boolean} cancels
- */
-async function countMatches(filter, cancels) {
-  let [matched, cursor, isPartial, requests] = [0, '', false, 0];
-  do {
-    const page = await get('/v1/schedules/matches', { ...filter, cursor });
-    matched += page.matched;
-    cursor = page.next_cursor ?? '';
-    isPartial ||= Boolean(page.unreachable?.length || page.offline?.length || page.lagging);
-  } while (++requests < countRequestsMax && cursor);
-  isPartial ||= cursor !== '';
-  return {
-    records: `${isPartial ? 'at least ' : ''}${plural(matched, 'record')}`,
-    isEmpty: matched === 0 && !isPartial,
-    jobs: cancels ? await countJobs(filter) : undefined,
-  };
-}
-
-/**
- * Counts the jobs that a cancellation would also reach. Only one by nothing but an ID reaches any.
- * @param {Filter} filter
- */
-async function countJobs({ topic, id_prefix, ...rest }) {
-  if (!topic || !id_prefix || Object.values(rest).some(Boolean)) return undefined;
-  return get('/v1/schedules/jobs', { topic, id_prefix });
 }
 
 /** @param {Schemas['CancelledJobs']} jobs */
@@ -81,105 +52,106 @@ function jobsNotice({ dropped, running, queues = [] }) {
   );
 }
 
-/** @param {Filter} filter */
-function describe({ topic, key, id_prefix: id, due_from: from, due_to: to }) {
+/**
+ * @param {Filter} filter
+ * @param {Parameters<typeof ui.facts>[0]} [more]
+ */
+function describe({ topic, key, id_prefix: id, due_from: from, due_to: to }, more) {
   return ui.facts({
     Topic: topic,
     Key: key && userText(key),
     'ID starts with': id && userText(id),
     'Due from': from && dateTime(from),
     'Due before': to && dateTime(to),
+    ...more,
   });
 }
 
 /**
- * Repeats a bulk request until its cursor ends or the reader closes the dialog.
- * @param {string} verb in the past tense
- * @param {import('../lib/dialog.js').Progress} progress
- * @param {(previous: Schemas['Many'] | undefined) => Promise<Schemas['Many']>} step
+ * @param {'/v1/schedules/cancel' | '/v1/schedules/move'} path
+ * @param {object} body
  */
-async function changeAll(verb, progress, step) {
-  let [done, unchanged, late, refused, reason] = [0, 0, 0, 0, ''];
-  /** @type {Schemas['Many'] | undefined} */
-  let page;
-  do {
-    page = await step(page);
-    done += page.done;
-    unchanged += page.unchanged;
-    late += page.not_pending;
-    refused += page.refused ?? 0;
-    reason ||= page.reason ?? '';
-    progress.show(`${verb} ${plural(done, 'record')} so far. Close stops the change.`);
-  } while (page.next_cursor && !progress.isStopped());
-  return [
-    `${verb} ${plural(done, 'record')}.`,
-    // A later page finds moved records again, so the number of unchanged ones says little.
-    done === 0 && unchanged > 0 ? ' The matching records already had this due time.' : '',
-    page.jobs?.dropped ? ` Dropped ${plural(page.jobs.dropped, 'job')} in queues.` : '',
-    page.jobs_uncounted ? ' Their jobs in queues are cancelled too, but were not counted.' : '',
-    late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
-    refused > 0 ? ` ${count(refused)} kept the old time. For one of them, ${reason}.` : '',
-    page.next_cursor ? ' The change was stopped before it reached the others.' : '',
-  ].join('');
+async function previewAll(path, body) {
+  const limitOf = (/** @type {{dry_run?: true}} */ fields) =>
+    !fields.dry_run && { limit: batchSize };
+  const change = await preview((fields) =>
+    post(path, {}, { ...body, ...fields, ...limitOf(fields) }),
+  );
+  if (change.found.matched === 0) throw new Error('no pending record matches the filter');
+  return change;
+}
+
+/** @param {string} verb in the past tense */
+function reporting(verb) {
+  return (/** @type {Schemas['Many']} */ total) => {
+    const { done, unchanged, not_pending: late, refused, reason, jobs } = total;
+    return [
+      `${verb} ${plural(done, 'record')}.`,
+      // A later page finds moved records again, so the number of unchanged ones says little.
+      done === 0 && unchanged > 0 ? ' The matching records already had this due time.' : '',
+      jobs?.dropped ? ` Dropped ${plural(jobs.dropped, 'job')} in queues.` : '',
+      total.jobs_uncounted ? ' Their jobs in queues are cancelled too, but were not counted.' : '',
+      late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
+      refused ? ` ${count(refused)} kept the old time. For one of them, ${reason}.` : '',
+    ].join('');
+  };
 }
 
 /**
  * @param {Filter} filter
- * @param {Matches} matches
+ * @returns {Promise<Dialog>}
  */
-function cancelAll(filter, { records, jobs }) {
+async function cancelAll(filter) {
+  const { found, apply } = await previewAll('/v1/schedules/cancel', filter);
+  const label = `Cancel ${plural(found.matched, 'record')}`;
   const warning =
     'They will never be delivered, and recurring records stop. This cannot be undone.';
-  ask({
-    title: `Cancel ${records}?`,
-    body: [describe(filter), h('p', {}, warning), jobs && jobsNotice(jobs)],
-    confirm: `Cancel ${records}`,
+  return {
+    title: `${label}?`,
+    body: [describe(filter), h('p', {}, warning), found.jobs && jobsNotice(found.jobs)],
+    confirm: label,
     danger: true,
-    run: (_, progress) =>
-      changeAll('Cancelled', progress, (previous) => {
-        const page = { limit: batchSize, cursor: previous?.next_cursor };
-        return post('/v1/schedules/cancel', {}, { ...filter, ...page });
-      }),
-  });
+    run: (_, progress) => apply(progress, reporting('Cancelled')),
+  };
 }
 
 /**
  * @param {Filter} filter
- * @param {Matches} matches
- * @param {boolean} isNow whether the records become due at once
+ * @param {ReturnType<typeof actions.dueOf>} [due] is absent if the records become due at once
+ * @returns {Promise<Dialog>}
  */
-function moveAll(filter, { records }, isNow) {
-  const label = isNow ? `Deliver ${records} now` : `Move ${records}`;
+async function moveAll(filter, due) {
+  const body = { ...filter, ...(due ?? { in: '0s' }) };
+  const { found, apply } = await previewAll('/v1/schedules/move', body);
+  const { matched, refused = 0, reason } = found;
+  const cause = refused > 1 ? `. For one of them, ${reason}` : `: ${reason}`;
+  const stay = `${plural(refused, 'record')} cannot be moved to this time${cause}`;
+  if (refused === matched) throw new FieldError(due && 'due' in due ? 'due' : 'in', stay);
+  const records = plural(matched - refused, 'record');
+  const label = due ? `Move ${records}` : `Deliver ${records} now`;
   const usesRuns = 'For a recurring record, this uses up the next run. It is not an extra run.';
-  ask({
+  return {
     title: `${label}?`,
-    body: [describe(filter), isNow ? h('p', {}, usesRuns) : actions.dueFields()],
+    body: [
+      describe(filter, { 'New due time': due && time(found.due_ms) }),
+      due ? ui.warnings(found.warnings) : h('p', {}, 'Consumers will see them at once. ', usesRuns),
+      refused > 0 && ui.notice('warn', 'refused', messageOf(stay)),
+    ],
     confirm: label,
-    run: (values, progress) =>
-      changeAll(isNow ? 'Released' : 'Moved', progress, (previous) => {
-        const first = isNow ? { in: '0s' } : actions.dueOf(values);
-        // All pages get the same due time, even if the reader has entered a delay.
-        const due = previous?.due_ms === undefined ? first : { due: previous.due_ms };
-        const page = { limit: batchSize, cursor: previous?.next_cursor };
-        return post('/v1/schedules/move', {}, { ...filter, ...due, ...page });
-      }),
-  });
+    run: (_, progress) => apply(progress, reporting(due ? 'Moved' : 'Released')),
+  };
 }
 
 /** @param {Filter} filter */
 function bulkButtons(filter) {
   if (!filter.topic) return ui.muted('Filter by topic to change many records at once.');
-  const counting = (/** @type {(matches: Matches) => void} */ confirm, cancels = false) =>
-    act(async () => {
-      const place = location.hash;
-      const matches = await countMatches(filter, cancels);
-      if (location.hash !== place) return; // The reader has left the page meanwhile.
-      if (matches.isEmpty) throw new Error('no pending record matches the filter');
-      confirm(matches);
-    });
-  const move = counting((matches) => moveAll(filter, matches, false));
-  const deliver = counting((matches) => moveAll(filter, matches, true));
-  const cancel = counting((matches) => cancelAll(filter, matches), true);
+  const move = act(() => ({
+    title: 'Move all matching records',
+    body: [describe(filter), actions.dueFields()],
+    confirm: 'Preview',
+    run: (values) => moveAll(filter, actions.dueOf(values)),
+  }));
+  const [deliver, cancel] = [act(() => moveAll(filter)), act(() => cancelAll(filter))];
   return ui.row(
     ui.button('Move all', move, 'small'),
     ui.button('Deliver all now', deliver, 'small'),
@@ -196,7 +168,8 @@ function list(records) {
   ];
   return ui.table(records, (r) => `${r.topic} ${r.partition} ${r.position}`, [
     ['Record', (r) => ui.row(actions.recordLink(r), marks(r))],
-    ['Due', (r) => time(r.due_ms)],
+    ['Due', actions.dueTime],
+    records.some((r) => r.expire_ms) && ['Expires', (r) => time(r.expire_ms)],
     ['Topic', ({ topic }) => ui.link(withQuery({ topic }), topic)],
     ['Key', (r) => userText(dataOf(r.key, r.key_base64), 60)],
     ['Size', (r) => size(r.bytes), 'number'],
@@ -208,11 +181,12 @@ function list(records) {
  * @param {Schemas['Page']} page
  */
 function nothingFound({ topic, ...rest }, page) {
-  if (page.next_cursor) return ui.empty('No match so far.', 'The next page continues the search.');
+  if (page.next_cursor)
+    return ui.message('No match so far.', 'The next page continues the search.');
   if (Object.values(rest).every((value) => value === undefined))
-    return actions.noPendingRecords(topic);
+    return actions.noPendingRecords(page, topic);
   const { id_prefix: id } = rest;
-  return ui.empty('No pending record matches.', [
+  return ui.empty(page, 'No pending record matches.', [
     id && [ui.link(historyHref(id, topic), 'See what happened to this ID'), h('br')],
     ui.link(href(['pending']), 'Clear the filters'),
   ]);
@@ -239,13 +213,14 @@ async function results(filter, query) {
   ]);
   const isPaused = counts?.partitions.some((partition) => partition.paused) ?? false;
   const hasRecords = page.schedules.length > 0;
-  // A search by key or ID reads many records, so it is not repeated by itself.
-  const isSearch = filter.key !== undefined || filter.id_prefix !== undefined;
   return {
     badges: isPaused && ui.badge('Paused', 'warn'),
     summary:
       topic && counts
-        ? [`${plural(counts.pending, 'record')} in `, ui.link(href(['topics', topic]), topic)]
+        ? [
+            `${amount(counts.pending, boundOf(counts), 'record')} in `,
+            ui.link(href(['topics', topic]), topic),
+          ]
         : 'These records are durable. Consumers see each of them when it is due.',
     actions: [topic && actions.pauseButton(topic, isPaused), actions.scheduleButton(topic)],
     body: [
@@ -257,7 +232,8 @@ async function results(filter, query) {
         ui.pager(page.next_cursor),
       ),
     ],
-    ...(isSearch ? {} : { refreshMs: topic ? live : relaxed }),
+    refreshMs: topic ? live : relaxed,
+    isSearch: filter.key !== undefined || filter.id_prefix !== undefined,
   };
 }
 

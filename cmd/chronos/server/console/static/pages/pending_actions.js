@@ -1,13 +1,16 @@
 // What several pages show and do with pending records.
 
 import { post } from '../lib/api.js';
-import { act, ask } from '../lib/dialog.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
-import { field, input, timeField } from '../lib/forms.js';
+import { durationField } from '../lib/durations.js';
+import { timeField } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
 import { href } from '../lib/location.js';
 import { duration } from '../lib/numbers.js';
+import { FieldError } from '../lib/submit.js';
 import { dataOf, shellWord, userText } from '../lib/text.js';
+import { dateTime, now, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 
 /** @typedef {import('../lib/api.js').Schemas['Schedule']} Schedule */
@@ -18,9 +21,13 @@ export function scheduleButton(topic) {
   return ui.linkButton(label, href(['pending', 'new'], { topic }), 'primary');
 }
 
-/** @param {string} [topic] */
-export function noPendingRecords(topic) {
+/**
+ * @param {import('../lib/known.js').Source} source
+ * @param {string} [topic]
+ */
+export function noPendingRecords(source, topic) {
   return ui.empty(
+    source,
     'No records are pending.',
     [
       !!topic && [
@@ -52,6 +59,13 @@ export function recordLink(record) {
 }
 
 /**
+ * Shows when a record is delivered. The due time of a paused record is only the run that it skips.
+ * @param {Schedule} record
+ */
+export const dueTime = ({ paused, due_ms: due }) =>
+  paused ? ui.muted('Not while the record is paused') : time(due);
+
+/**
  * @param {NonNullable<Schedule['recurrence']>} recurrence
  * @param {boolean} [isPaused]
  */
@@ -72,39 +86,37 @@ export function pauseButton(topic, isPaused) {
     await post('/v1/topics/{topic}/resume', { topic });
     return `The deliveries of ${topic} have resumed.`;
   });
-  const pause = () =>
-    ask({
-      title: `Pause the deliveries of ${topic}?`,
-      body: h('p', {}, 'Due records stay pending until you resume. Producers and consumers go on.'),
-      confirm: 'Pause deliveries',
-      async run() {
-        await post('/v1/topics/{topic}/pause', { topic });
-        return `The deliveries of ${topic} are paused.`;
-      },
-    });
+  const pause = act(() => ({
+    title: `Pause the deliveries of ${topic}?`,
+    body: h('p', {}, 'Due records stay pending until you resume. Producers and consumers go on.'),
+    confirm: 'Pause deliveries',
+    async run() {
+      await post('/v1/topics/{topic}/pause', { topic });
+      return `The deliveries of ${topic} are paused.`;
+    },
+  }));
   return isPaused ? ui.button('Resume deliveries', resume) : ui.button('Pause deliveries', pause);
 }
 
 /** Returns the fields for a new due time. */
 export function dueFields() {
+  const hint = 'Counted from now, such as 90s, 2h or 7d.';
+  const meaning = (/** @type {number} */ ms) => `That is ${dateTime(now() + ms)}.`;
   return [
-    field(
-      'Delay',
-      input('in', { placeholder: '1h30m' }),
-      'Counted from now, such as 90s, 2h or 7d.',
-    ),
+    durationField('Delay', 'in', { placeholder: '1h30m' }, { hint, meaning }),
     timeField('Or at', 'due'),
   ];
 }
 
 /**
  * Reads dueFields.
- * @param {import('../lib/forms.js').Values} values
+ * @param {import('../lib/submit.js').Values} values
  * @returns {{in: string} | {due: number}}
  */
 export function dueOf(values) {
   const [delay, due] = [values('in').trim(), values('due')];
-  if (delay !== '' && due !== '') throw new Error('enter a delay or a time, but not both');
-  if (delay === '' && due === '') throw new Error('enter a delay or a time');
+  if (delay !== '' && due !== '')
+    throw new FieldError('due', 'enter a delay or a time, but not both');
+  if (delay === '' && due === '') throw new FieldError('in', 'enter a delay or a time');
   return delay === '' ? { due: Number(due) } : { in: delay };
 }

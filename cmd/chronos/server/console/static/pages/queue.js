@@ -3,6 +3,7 @@
 import { Problem, get, ifAllowed } from '../lib/api.js';
 import { chartOf, lineChart } from '../lib/charts.js';
 import { h } from '../lib/dom.js';
+import { amount, boundOf } from '../lib/known.js';
 import { href } from '../lib/location.js';
 import { compact, count, duration, plural, second } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
@@ -10,8 +11,15 @@ import { userText } from '../lib/text.js';
 import { now, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import { jobHref, jobName } from './job.js';
-import { limitsButton, pauseButton, prioritiesOf, redriveButton } from './queue_actions.js';
+import { redriveButton } from './queue_bulk.js';
 import { filterOf, isSearch, jobsCard, totalOf } from './queue_jobs.js';
+import {
+  limitsButton,
+  pauseButton,
+  prioritiesOf,
+  retryButton,
+  storageButton,
+} from './queue_settings.js';
 import { brakeBadge, queueBadge } from './queues.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
@@ -45,9 +53,11 @@ async function oldestJob(group) {
  * @param {Schemas['Share']} share
  * @param {Awaited<ReturnType<typeof oldestJob>>} oldest
  */
-function oldestFigure(group, { lag }, { job, isPartial }) {
+function oldestFigure(group, share, { job, isPartial }) {
   const label = 'Oldest job';
-  if (!job) return { label, value: '–', note: isPartial || lag > 0 ? 'not known' : 'none is due' };
+  const isKnown = !isPartial && share.lag === 0 && boundOf(share) === 'exactly';
+  if (!job)
+    return isKnown ? { label, value: '–', note: 'none is due' } : { label, value: 'unknown' };
   const seconds = Math.floor((now() - (job.timestamp_ms ?? 0)) / second);
   const age = seconds < 1 ? '< 1 s' : duration(seconds * second);
   const note = ui.link(jobHref(group, job), 'Show the job');
@@ -62,10 +72,14 @@ function headlines(share, oldest) {
   const dropped = totalOf(share, 'dropped');
   return ui.figures([
     oldest,
-    { label: 'Completed', value: count(totalOf(share, 'accepted')), note: 'in total' },
+    {
+      label: 'Completed',
+      value: amount(totalOf(share, 'accepted'), boundOf(share)),
+      note: 'in total',
+    },
     {
       label: 'Dropped',
-      value: count(dropped),
+      value: amount(dropped, boundOf(share)),
       note: 'such as cancelled or expired jobs',
       tone: dropped > 0 && 'warn',
     },
@@ -92,7 +106,7 @@ function charts(history) {
 }
 
 /** @param {Schemas['Share']} share */
-function workersCard({ members, http_workers: httpWorkers = 0 }) {
+function workersCard({ members, http_workers: httpWorkers = 0, unreachable = [] }) {
   const list = ui.table(members.slice(0, workersMax), (m) => m.member_id, [
     ['Client', (m) => ui.row(userText(m.client_id, 60), m.braking && brakeBadge())],
     ['Host', (m) => m.client_host.replace(/^\//, '')],
@@ -100,6 +114,7 @@ function workersCard({ members, http_workers: httpWorkers = 0 }) {
   ]);
   // A worker as an example would complete the queue's real jobs without doing their work.
   const none = ui.empty(
+    { unreachable },
     'No worker is connected.',
     'A worker pulls jobs over HTTP or with a Kafka client. ' +
       'These commands explain how to run a program or call a webhook for each job:',
@@ -124,8 +139,11 @@ function backoffOf({ attempts, backoff_ms: first, backoff_factor: factor, backof
   return `${duration(first)} at first, ${growth}`;
 }
 
-/** @param {Schemas['Share']} share */
-function retryCard({ sources = [] }) {
+/**
+ * @param {Data} group
+ * @param {Schemas['Share']} share
+ */
+function retryCard(group, { sources = [] }) {
   const known = sources.flatMap(({ topic, retry }) => (retry ? { topic, retry } : []));
   const isUniform = new Set(sources.map(({ retry }) => JSON.stringify(retry))).size === 1;
   const policies = known.slice(0, isUniform ? 1 : topicsMax).map(({ topic, retry }) =>
@@ -141,9 +159,16 @@ function retryCard({ sources = [] }) {
   );
   const none =
     sources.length > 0
-      ? ui.empty('The retry policy is hidden.', 'It needs DescribeConfigs on the group and topic.')
-      : ui.empty('The queue has no topic yet.');
-  return ui.card('Retry policy', false, policies.length > 0 ? policies : none);
+      ? ui.message(
+          'The retry policy is hidden.',
+          'It needs DescribeConfigs on the group and topic.',
+        )
+      : ui.message('The queue has no topic yet.');
+  return ui.card(
+    'Retry policy',
+    known.length > 0 && retryButton(group),
+    policies.length > 0 ? policies : none,
+  );
 }
 
 /**
@@ -158,14 +183,14 @@ const limitsAreVisible = new WeakMap();
  * @param {object} visit
  */
 async function settingsCard(group, share, visit) {
-  const { limits, dead_letter_topic: dead, dead_letter_topic_hidden: hidden } = share;
+  const { limits } = share;
   // The description of a group has no limits if there are none, and also if they are hidden.
   if (!limits && !limitsAreVisible.has(visit)) {
     limitsAreVisible.set(visit, !!(await ifAllowed(get('/v1/shares/{group}/limits', { group }))));
   }
   if (!limits && !limitsAreVisible.get(visit)) {
     const text = 'They need DescribeConfigs on the group.';
-    return ui.card('Limits', false, ui.empty('The limits are hidden.', text));
+    return ui.card('Limits', false, ui.message('The limits are hidden.', text));
   }
   const noLimit = () => ui.muted('No limit');
   return ui.card(
@@ -180,9 +205,25 @@ async function settingsCard(group, share, visit) {
         : noLimit(),
       Bursts: limits?.rate_burst === false && 'A rate never catches up after an idle time',
       'Without workers': limits?.worker_warning === false && 'Ready jobs raise no warning',
+      Duplicates: limits?.unique && 'A job is dropped while another with its ID is unfinished',
       Fairness: limits?.key_fairness ? 'The keys take turns' : ui.muted('Off'),
       'Order by key': limits?.key_ordering ? 'One job at a time for each key' : ui.muted('Off'),
       Priorities: limits?.priorities.length ? prioritiesOf(limits) : ui.muted('None'),
+    }),
+  );
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Share']} share
+ */
+function storageCard(group, share) {
+  const { partitions, dead_letter_topic: dead, dead_letter_topic_hidden: hidden } = share;
+  return ui.card(
+    'Storage',
+    !!dead && storageButton(group),
+    ui.facts({
+      Partitions: count(partitions.length),
       'Dead letters': dead
         ? ui.link(href(['topics', dead]), dead)
         : ui.muted(hidden ? 'Hidden by your ACLs' : 'None, so dead jobs are dropped'),
@@ -256,12 +297,16 @@ export async function queuePage({ params: [group = ''], query, visit }) {
     body: [
       ui.partial(share),
       warnings(share),
-      jobs.card,
+      jobs,
       headlines(share, oldestFigure(group, share, oldest)),
       share.history && charts(share.history),
-      ui.columns(retryCard(share), settings),
+      ui.columns(
+        h('div', { class: 'stack' }, retryCard(group, share), storageCard(group, share)),
+        settings,
+      ),
       workersCard(share),
     ],
-    ...(isSearch(filterOf(query)) && !jobs.isRefused ? {} : { refreshMs: relaxed }),
+    refreshMs: relaxed,
+    isSearch: isSearch(filterOf(query)),
   };
 }

@@ -1,192 +1,200 @@
-// Retries or drops all jobs that match a filter, after a dry run has counted them.
+// Retries, redrives or drops all jobs that match a filter, after a preview has counted them.
 
-import { post } from '../lib/api.js';
-import { act, ask } from '../lib/dialog.js';
+import { get, post } from '../lib/api.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
+import { checkbox } from '../lib/forms.js';
+import { amount } from '../lib/known.js';
 import { count, plural } from '../lib/numbers.js';
+import { preview } from '../lib/preview.js';
 import { userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
 import { jobStates } from './job.js';
-import { redrive, redriveBatchSize } from './queue_actions.js';
+import { jobCount } from './queues.js';
 
+/** @typedef {import('../lib/api.js').Schemas} Schemas */
+/** @typedef {import('../lib/dialog.js').Dialog} Dialog */
 /** @typedef {import('../lib/text.js').Data} Data */
-/** @typedef {import('./queue_jobs.js').Filter} Filter */
-/** @typedef {Omit<import('../lib/api.js').Schemas['JobsChanged'], 'next_cursor'>} Counts */
-/** @typedef {Counts & {next_cursor?: string | undefined}} Step */
-/**
- * @typedef {object} Change
- * @property {string} verb
- * @property {string} done the verb in the past tense
- * @property {string[]} states
- * @property {string} effect
- * @property {(cursor: string | undefined, isDryRun: boolean) => Promise<Step>} step
- */
+/** @typedef {Partial<import('./queue_jobs.js').Filter>} Filter */
 
-/** Counting stops after this many requests, and the dialog then says "at least". */
-const countRequestsMax = 50;
+/** A redrive processes this many dead letters in one request, and its dry run more. */
+const [redriveBatchSize, countBatchSize] = [500, 10_000];
+
+/** The states of the jobs that are due. Scheduled jobs are pending records. */
+const dueStates = ['ready', 'running', 'retrying', 'blocked', 'dead'];
+
+/** @param {string[]} states */
+const namesOf = (states) => states.map((state) => jobStates[state]?.[0] ?? state).join(', ');
 
 /**
- * @param {Data} group
  * @param {Filter} filter
- * @returns {Change}
+ * @param {string[]} states
  */
-function dropOf(group, { state, ...rest }) {
-  const states = state ? [state] : ['ready', 'running', 'retrying', 'blocked'];
-  const others = state ? '' : ' Scheduled and dead jobs stay.';
-  return {
-    verb: 'Drop',
-    done: 'Dropped',
-    states,
-    effect: `No worker will get these jobs. This cannot be undone.${others}`,
-    step: (cursor, dry_run) =>
-      post('/v1/shares/{group}/jobs/drop', { group }, { ...rest, state: states, cursor, dry_run }),
+function describe({ key, id, failure }, states) {
+  return ui.facts({
+    State: states.length > 0 && namesOf(states),
+    Key: key && userText(key),
+    'Schedule ID': id && userText(id),
+    'Failure contains': failure && userText(failure),
+  });
+}
+
+/**
+ * @param {string[]} states
+ * @param {{note?: string}} found
+ */
+function noMatch(states, { note }) {
+  return new Error(
+    `no job in these states matches the filter: ${namesOf(states)}. ${note ?? ''}`.trim(),
+  );
+}
+
+/** @param {string} verb in the past tense */
+function reporting(verb) {
+  return (/** @type {Schemas['JobsChanged']} */ { matched, changed, running, note }) => {
+    const missed = matched - changed - running;
+    return [
+      `${verb} ${plural(changed, 'job')}.`,
+      running > 0 ? ` ${plural(running, 'running job')} will not be retried.` : '',
+      missed > 0 ? ` ${count(missed)} had started, ended or been deleted meanwhile.` : '',
+      note ? ` ${note}` : '',
+    ].join('');
   };
 }
 
 /**
  * @param {Data} group
  * @param {Filter} filter
- * @returns {Change}
+ * @param {string[]} state
+ * @returns {Promise<Dialog>}
  */
-function retryOf(group, filter) {
-  const isNamed = Boolean(filter.id) && !filter.state;
-  const dead = isNamed
-    ? ' A dead job gets all its attempts again.'
-    : ' Dead jobs are retried from their own list.';
-  const others = filter.state ? '' : dead;
-  // Without states, the server chooses them, and counts the jobs that it leaves out.
-  const body = { ...filter, state: filter.state ? ['retrying'] : undefined, all: true };
+async function drop(group, filter, state) {
+  const { found, apply } = await preview((fields) =>
+    post('/v1/shares/{group}/jobs/drop', { group }, { ...filter, state, ...fields }),
+  );
+  if (found.matched === 0) throw noMatch(state, found);
+  const label = `Drop ${plural(found.matched, 'job')}`;
+  const running = `Running jobs (${count(found.running)}) can finish, but are not retried.`;
   return {
-    verb: 'Retry',
-    done: 'Retried',
-    states: isNamed ? ['retrying', 'dead'] : ['retrying'],
-    effect: `These jobs become ready without waiting for their next attempt.${others}`,
-    step: (cursor, dry_run) =>
-      post('/v1/shares/{group}/jobs/retry', { group }, { ...body, cursor, dry_run }),
+    title: `${label}?`,
+    body: [
+      describe(filter, state),
+      h('p', {}, 'No worker will get these jobs. This cannot be undone.'),
+      found.running > 0 && h('p', {}, running),
+    ],
+    confirm: label,
+    danger: true,
+    run: (_, progress) => apply(progress, reporting('Dropped')),
   };
 }
 
 /**
+ * The first page of all jobs may show only dead ones, so the reader must name the states.
  * @param {Data} group
  * @param {Filter} filter
- * @returns {Change}
+ * @returns {Dialog}
  */
-function redriveOf(group, { key, id, failure }) {
-  /** The first response fixes the end, or a job that dies again would be redriven forever. */
-  let until = /** @type {number[] | undefined} */ (undefined);
+function chooseAndDrop(group, filter) {
+  const boxes = dueStates.map((state) => checkbox(namesOf([state]), state, false));
   return {
-    verb: 'Retry',
-    done: 'Retried',
-    states: ['dead'],
-    effect: 'Each job returns to the end of its topic, and gets all its attempts again.',
-    async step(cursor, dry_run) {
-      const body = { key, id, failure, until, cursor, dry_run, limit: redriveBatchSize };
-      const step = await post('/v1/shares/{group}/redrive', { group }, body);
-      until ??= step.until;
-      const { matched = step.sent + step.lost, sent: changed, next_cursor } = step;
-      const { unreachable: dead, note = '' } = step;
-      const stayed = dead ? { left_out: { dead }, note } : {};
-      return { matched, changed, running: 0, next_cursor, ...stayed };
+    title: 'Drop which jobs?',
+    body: [
+      describe(filter, []),
+      h('fieldset', { class: 'radios' }, h('legend', {}, 'States'), boxes),
+    ],
+    confirm: 'Preview',
+    async run(values) {
+      const states = dueStates.filter((state) => values(state) !== '');
+      if (states.length === 0) throw new Error('choose at least one state');
+      return drop(group, filter, states);
     },
   };
 }
 
 /**
- * Repeats a step until its cursor ends or goesOn returns false, and adds up the counts.
- * @param {Change} change
- * @param {boolean} isDryRun
- * @param {(total: Step) => boolean} goesOn
- */
-async function repeat(change, isDryRun, goesOn) {
-  /** @type {Step} */
-  const total = { matched: 0, changed: 0, running: 0 };
-  do {
-    const step = await change.step(total.next_cursor, isDryRun);
-    total.matched += step.matched;
-    total.changed += step.changed;
-    total.running += step.running;
-    total.left_out = { dead: (total.left_out?.dead ?? 0) + (step.left_out?.dead ?? 0) };
-    if (step.note) total.note = step.note;
-    total.next_cursor = step.next_cursor;
-  } while (total.next_cursor && goesOn(total));
-  return total;
-}
-
-/**
- * @param {Change} change
- * @param {import('../lib/dialog.js').Progress} progress
- */
-async function apply(change, progress) {
-  const total = await repeat(change, false, ({ changed }) => {
-    progress.show(`${change.done} ${plural(changed, 'job')} so far. Close stops the change.`);
-    return !progress.isStopped();
-  });
-  const missed = total.matched - total.changed - total.running;
-  return [
-    `${change.done} ${plural(total.changed, 'job')}.`,
-    total.running > 0 ? ` ${plural(total.running, 'running job')} will not be retried.` : '',
-    missed > 0 ? ` ${count(missed)} had started, ended or been deleted meanwhile.` : '',
-    total.note ? ` ${total.note}` : '',
-    total.next_cursor ? ' The change was stopped before it reached the others.' : '',
-  ].join('');
-}
-
-/**
- * @param {Change} change
+ * @param {Data} group
  * @param {Filter} filter
- * @param {() => unknown} [onlyDead] takes over if the change has left out dead jobs, and has no other
+ * @returns {Promise<Dialog>}
  */
-async function confirm(change, { key, id, failure }, onlyDead) {
-  const place = location.hash;
-  let requests = 0;
-  const found = await repeat(change, true, () => ++requests < countRequestsMax);
-  if (location.hash !== place) return; // The reader has left the page meanwhile.
-  const states = change.states.map((state) => jobStates[state]?.[0] ?? state).join(', ');
-  if (found.matched === 0 && !found.next_cursor) {
-    if (onlyDead && found.left_out?.dead) return void (await onlyDead());
-    if (found.left_out?.dead && found.note) throw new Error(found.note.replace(/\.$/, ''));
-    const note = found.note ? `. ${found.note.replace(/\.$/, '')}` : '';
-    throw new Error(`no job in these states matches the filter: ${states}${note}`);
-  }
-  const jobs = `${found.next_cursor ? 'at least ' : ''}${plural(found.matched, 'job')}`;
-  const running = `Running jobs (${count(found.running)}) can finish, but are not retried.`;
-  ask({
-    title: `${change.verb} ${jobs}?`,
+async function retry(group, filter) {
+  // Without states, the server chooses them, and counts the jobs that it leaves out.
+  const body = { ...filter, state: filter.state ? ['retrying'] : undefined, all: true };
+  const states = filter.id && !filter.state ? ['retrying', 'dead'] : ['retrying'];
+  const { found, apply } = await preview((fields) =>
+    post('/v1/shares/{group}/jobs/retry', { group }, { ...body, ...fields }),
+  );
+  const dead = found.left_out?.dead;
+  if (found.matched === 0 && dead) return redrive(group, filter);
+  if (found.matched === 0) throw noMatch(states, found);
+  const label = `Retry ${plural(found.matched, 'job')}`;
+  return {
+    title: `${label}?`,
     body: [
-      ui.facts({
-        State: states,
-        Key: key && userText(key),
-        'Schedule ID': id && userText(id),
-        'Failure contains': failure && userText(failure),
-      }),
-      h('p', {}, change.effect),
-      found.running > 0 && h('p', {}, running),
-      h(
-        'p',
-        { class: 'hint' },
-        'The change can also reach jobs that have matched since the count.',
-      ),
+      describe(filter, states),
+      h('p', {}, 'These jobs become ready without waiting for their next attempt.'),
+      states.includes('dead') && h('p', {}, 'A dead job gets all its attempts again.'),
+      !!dead &&
+        h('p', {}, `This leaves out ${plural(dead, 'dead job')}, which the tab Dead retries.`),
     ],
-    confirm: `${change.verb} ${jobs}`,
-    danger: change.verb === 'Drop',
-    run: (_, progress) => apply(change, progress),
-  });
+    confirm: label,
+    run: (_, progress) => apply(progress, reporting('Retried')),
+  };
 }
+
+/**
+ * @param {Data} group
+ * @param {Filter} filter
+ * @returns {Promise<Dialog>}
+ */
+async function redrive(group, { key, id, failure }) {
+  const { found, apply } = await preview((fields) => {
+    const limit = fields.dry_run ? countBatchSize : redriveBatchSize;
+    return post('/v1/shares/{group}/redrive', { group }, { key, id, failure, limit, ...fields });
+  });
+  // Only a dry run with a filter counts jobs.
+  const isFiltered = Boolean(key ?? id ?? failure);
+  const jobs = isFiltered ? undefined : (await get('/v1/shares/{group}', { group })).jobs;
+  if (isFiltered ? !found.matched : jobs?.dead === 0) throw noMatch(['dead'], found);
+  const label = isFiltered
+    ? `Retry ${plural(found.matched ?? 0, 'job')}`
+    : `Redrive ${jobCount(jobs, 'dead', 'dead job')}`;
+  const reportOf = (/** @type {Schemas['Redriven']} */ { sent, lost, unreachable, note }) =>
+    [
+      `${isFiltered ? 'Retried' : 'Redrove'} ${plural(sent, 'job')}.`,
+      lost > 0 ? ` ${count(lost)} could not be sent, because their records no longer exist.` : '',
+      unreachable
+        ? ` Not sent: ${amount(unreachable, isFiltered ? 'at least' : 'exactly')}. ${note}`
+        : '',
+    ].join('');
+  return {
+    title: `${label}?`,
+    body: [
+      describe({ key, id, failure }, ['dead']),
+      h('p', {}, 'Each job returns to the end of its topic, and gets all its attempts again.'),
+      !!found.warning && ui.warnings([found.warning]),
+    ],
+    confirm: label,
+    run: (_, progress) => apply(progress, reportOf),
+  };
+}
+
+/** @param {Data} group */
+export const redriveButton = (group) =>
+  ui.button(
+    'Redrive dead jobs',
+    act(() => redrive(group, {})),
+  );
 
 /**
  * @param {Data} group
  * @param {Filter} filter
  */
 export function bulkButtons(group, filter) {
-  const { state = 'retrying', key, id, failure } = filter;
-  const retryDead = () =>
-    key || id || failure ? confirm(redriveOf(group, filter), filter) : redrive(group);
-  const retry = act(() =>
-    state === 'dead' ? retryDead() : confirm(retryOf(group, filter), filter, retryDead),
-  );
-  const drop = act(() => confirm(dropOf(group, filter), filter));
+  const { state } = filter;
+  const retryAll = act(() => (state === 'dead' ? redrive(group, filter) : retry(group, filter)));
+  const dropAll = act(() => (state ? drop(group, filter, [state]) : chooseAndDrop(group, filter)));
   return ui.row(
-    ['retrying', 'dead'].includes(state) && ui.button('Retry all', retry, 'small'),
-    ui.button('Drop all', drop, 'small danger'),
+    [undefined, 'retrying', 'dead'].includes(state) && ui.button('Retry all', retryAll, 'small'),
+    ui.button('Drop all', dropAll, 'small danger'),
   );
 }

@@ -1,7 +1,8 @@
 // The dialog that creates a queue.
 
-import { post } from '../lib/api.js';
-import { ask } from '../lib/dialog.js';
+import { post, withWarnings } from '../lib/api.js';
+import { act } from '../lib/dialog.js';
+import { durationField } from '../lib/durations.js';
 import { checkbox, field, input } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
 import { go, href } from '../lib/location.js';
@@ -20,8 +21,8 @@ function fields() {
     ),
     columns(
       field('Attempts', input('attempts', { ...whole, placeholder: '10' })),
-      field('Wait before the first retry', input('backoff', { placeholder: '1s' })),
-      field('Lock', input('lock', { placeholder: "The server's default" })),
+      durationField('Wait before the first retry', 'backoff', { placeholder: '1s' }),
+      durationField('Lock', 'lock', { placeholder: "The server's default" }),
       field('Partitions', input('partitions', { ...whole, placeholder: '6; 1 if by key' })),
       field('Rate', input('rate', { placeholder: 'No limit, or such as 100/s' })),
       field('Jobs at once', input('concurrency', { ...whole, ...noLimit })),
@@ -33,38 +34,23 @@ function fields() {
   ];
 }
 
+/** @returns {import('../lib/dialog.js').Dialog} */
 function createQueue() {
-  ask({
+  return {
     title: 'Create a queue',
     body: fields(),
     confirm: 'Create',
-    async run(values) {
-      const text = (/** @type {string} */ name) => values(name).trim() || undefined;
-      const number = (/** @type {string} */ name) => Number(values(name)) || undefined;
-      const wanted = {
-        name: text('name'),
-        attempts: number('attempts'),
-        backoff: text('backoff'),
-        lock: text('lock'),
-        partitions: number('partitions'),
-        rate: text('rate'),
-        concurrency: number('concurrency'),
-        key_rate: text('key_rate'),
-        key_concurrency: number('key_concurrency'),
-        ordered: values('ordered') !== '' || undefined,
-        fair: values('fair') !== '' || undefined,
-      };
-      const plan = await post('/v1/queues', {}, wanted);
-      const { group, topic, dead_letter_topic: dead, warnings = [] } = plan;
-      const notes = warnings.map((warning) => ` Warning: ${warning}.`).join('');
+    async run({ changes }) {
+      const plan = await post('/v1/queues', {}, changes);
+      const { group, topic, dead_letter_topic: dead } = plan;
       go(href(['queues', group.name]));
-      if (group.action === 'create') return `Created the queue ${group.name}.${notes}`;
+      if (group.action === 'create') return withWarnings(`Created the queue ${group.name}.`, plan);
       const isSame = [group, topic, dead].every((part) => part.action === 'none');
       const updated = isSame ? '' : ', and has been updated';
-      return `The queue ${group.name} already exists${updated}.${notes}`;
+      return withWarnings(`The queue ${group.name} already exists${updated}.`, plan);
     },
-  });
+  };
 }
 
 export const createQueueButton = () =>
-  button([icon('plus'), 'Create a queue'], createQueue, 'primary');
+  button([icon('plus'), 'Create a queue'], act(createQueue), 'primary');

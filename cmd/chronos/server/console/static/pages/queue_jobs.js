@@ -4,16 +4,16 @@ import { get, search } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { field, filters, input } from '../lib/forms.js';
 import { href, withQuery } from '../lib/location.js';
-import { count, plural, size, sum } from '../lib/numbers.js';
+import { count, size, sum } from '../lib/numbers.js';
 import { reasonEnds } from '../lib/reason.js';
 import { bytesOf, dataOf, shellWord, userText } from '../lib/text.js';
 import { relative, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import { historyHref } from './history_links.js';
 import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge } from './job.js';
-import { recordLink, recurrenceOf } from './pending_actions.js';
+import { dueTime, recordLink, recurrenceOf } from './pending_actions.js';
 import { bulkButtons } from './queue_bulk.js';
-import { deadCount, readyCount, scheduledCount } from './queues.js';
+import { jobCount } from './queues.js';
 import { refusalOf } from './records.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
@@ -37,7 +37,7 @@ export function filterOf({ state, key, id, failure }) {
   };
 }
 
-/** A search reads many records, so it is not repeated by itself. @param {Filter} filter */
+/** @param {Filter} filter */
 export const isSearch = ({ key, id, failure }) => Boolean(key ?? id ?? failure);
 
 /**
@@ -93,27 +93,33 @@ function jobList(group, jobs) {
  */
 function noJobs(share) {
   const { jobs, partitions } = share;
+  const source = { ...share, ...jobs };
   if (jobs && jobs.ready + jobs.running + jobs.retrying + jobs.blocked > 0) {
-    return ui.empty('No job can be listed.', 'The list needs Read on the topic of the jobs.');
+    return ui.message('No job can be listed.', 'The list needs Read on the topic of the jobs.');
   }
-  if (jobs?.scheduled) return ui.empty('No job is due yet.');
+  if (jobs?.scheduled) return ui.empty(source, 'No job is due yet.');
   const [completed, dropped] = [totalOf(share, 'accepted'), totalOf(share, 'dropped')];
   if (completed + dropped + totalOf(share, 'dead_lettered') > 0) {
     const totals = `Completed: ${count(completed)}. Dropped: ${count(dropped)}.`;
-    return ui.empty('No job is waiting.', `${totals} These jobs are counted, but not listed.`);
+    return ui.empty(
+      source,
+      'No job is waiting.',
+      `${totals} These jobs are counted, but not listed.`,
+    );
   }
   const topic = shellWord(partitions[0]?.topic ?? 'TOPIC', 'TOPIC');
   const command = `echo hello | chronos produce ${topic}`;
-  return ui.empty('The queue has had no job yet.', 'This command adds one:', command);
+  return ui.empty(source, 'The queue has had no job yet.', 'This command adds one:', command);
 }
 
 /**
- * @param {string | undefined} next the cursor of the next page
+ * @param {import('../lib/known.js').Source & {next_cursor?: string}} page
  * @param {string | undefined} id
  */
-function noMatch(next, id) {
-  if (next) return ui.empty('No match so far.', 'The next page continues the search.');
-  return ui.empty('No job matches.', [
+function noMatch(page, id) {
+  if (page.next_cursor)
+    return ui.message('No match so far.', 'The next page continues the search.');
+  return ui.empty(page, 'No job matches.', [
     'Completed and dropped jobs are counted, but not listed.',
     id && [' ', ui.link(historyHref(id), 'See what happened to this ID')],
   ]);
@@ -132,13 +138,13 @@ async function dueJobs(group, share, filter, cursor) {
     get('/v1/shares/{group}/jobs', { ...wanted, cursor });
   const page = await search(cursor, fetchPage, (found) => found.jobs);
   const isWhole = !filter.state && !isSearch(filter) && !cursor && !page.next_cursor;
-  const none = isWhole ? noJobs(share) : noMatch(page.next_cursor, filter.id);
+  const none = isWhole ? noJobs(share) : noMatch(page, filter.id);
   const hidden = 'Dead jobs are hidden, because they need Read on the dead-letter topic.';
   const unordered =
     'Some failures could not be sorted by time, for example because too many jobs are retrying. ' +
     'They follow the others, with the oldest job first.';
   const scheduled = filter.state || filter.failure ? 0 : share.jobs?.scheduled;
-  const later = `The queue also has ${plural(scheduled ?? 0, 'scheduled job')}.`;
+  const later = `The queue also has ${jobCount(share.jobs, 'scheduled', 'scheduled job')}.`;
   return {
     actions: (page.jobs.length > 0 || !!page.next_cursor) && bulkButtons(group, filter),
     content: [
@@ -158,17 +164,17 @@ async function dueJobs(group, share, filter, cursor) {
  * @param {Record<string, string>} query
  * @returns {Promise<{content: Child, actions?: Child}>}
  */
-async function scheduledJobs({ sources = [] }, { key, id }, query) {
-  const topics = sources.filter((one) => one.scheduled > 0).map((one) => one.topic);
+async function scheduledJobs(share, { key, id }, query) {
+  const topics = (share.sources ?? []).filter((one) => one.scheduled > 0).map((one) => one.topic);
   const topic = topics.find((one) => one === query['topic']) ?? topics[0];
-  if (!topic) return { content: ui.empty('No job is scheduled.') };
+  if (!topic) return { content: ui.empty(share, 'No job is scheduled.') };
   const wanted = { topic, key, id, order: 'due', limit: jobsPageSize };
   const fetchPage = (/** @type {string} */ cursor) => get('/v1/schedules', { ...wanted, cursor });
   const page = await search(query['cursor'] ?? '', fetchPage, (found) => found.schedules);
   const list = ui.table(page.schedules, (r) => `${r.partition} ${r.position}`, [
     ['Job', recordLink],
     ['State', () => stateBadge({ state: 'scheduled' })],
-    ['Due', (r) => time(r.due_ms)],
+    ['Due', dueTime],
     ['Key', (r) => userText(dataOf(r.key, r.key_base64), 40)],
     ['Repeats', (r) => (r.recurrence ? recurrenceOf(r.recurrence, r.paused) : ui.muted('–'))],
     ['Size', (r) => size(r.bytes), 'number'],
@@ -182,7 +188,7 @@ async function scheduledJobs({ sources = [] }, { key, id }, query) {
     content: [
       topics.length > 1 && ui.padded(choice),
       ui.partial(page),
-      page.schedules.length > 0 ? list : noMatch(page.next_cursor, id),
+      page.schedules.length > 0 ? list : noMatch(page, id),
       ui.pager(page.next_cursor),
     ],
   };
@@ -194,18 +200,9 @@ async function scheduledJobs({ sources = [] }, { key, id }, query) {
  * @param {Filter} filter
  */
 function stateTabs({ jobs }, filter) {
-  /** @type {Record<string, string>} */
-  const counts = {
-    scheduled: scheduledCount(jobs),
-    ready: readyCount(jobs),
-    running: count(jobs?.running),
-    retrying: count(jobs?.retrying),
-    blocked: count(jobs?.blocked),
-    dead: deadCount(jobs),
-  };
   const label = (/** @type {string} */ state) => {
     const tone = state === 'dead' && jobs?.dead ? 'tally bad' : 'tally';
-    return [jobStates[state]?.[0], ' ', h('span', { class: tone }, counts[state])];
+    return [jobStates[state]?.[0], ' ', h('span', { class: tone }, jobCount(jobs, state))];
   };
   return ui.choice(
     'State of the jobs',
@@ -239,5 +236,5 @@ export async function jobsCard(group, share, query) {
     !isScheduled && field('Failure contains', input('failure', { value: filter.failure })),
   );
   const tools = h('div', { class: 'padded toolbar' }, form, !isRefused && found.actions);
-  return { isRefused, card: ui.card('Jobs', tabs, tools, isRefused ? found : found.content) };
+  return ui.card('Jobs', tabs, tools, isRefused ? found : found.content);
 }

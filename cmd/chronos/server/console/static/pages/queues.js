@@ -2,6 +2,7 @@
 
 import { get, pageSize } from '../lib/api.js';
 import { searchFilter } from '../lib/forms.js';
+import { amount, boundOf } from '../lib/known.js';
 import { href } from '../lib/location.js';
 import { count } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
@@ -20,14 +21,24 @@ export function queueBadge({ paused, state, http_workers: httpWorkers, jobs }) {
 
 export const brakeBadge = () => ui.badge('Endpoint down', 'bad');
 
-/** @param {Schemas['JobCounts'] | undefined} jobs */
-export const scheduledCount = (jobs) => count(jobs && (jobs.scheduled ?? 0));
+/**
+ * The ready jobs include all offsets that no worker has received, such as transaction markers.
+ * @param {Schemas['JobCounts'] | undefined} jobs
+ */
+export const readyBound = (jobs) => (jobs?.partial ? 'at least' : 'at most');
 
-/** @param {Schemas['JobCounts'] | undefined} jobs */
-export const deadCount = (jobs) => `${jobs?.dead_is_estimate ? 'about ' : ''}${count(jobs?.dead)}`;
-
-/** @param {Schemas['JobCounts'] | undefined} jobs */
-export const readyCount = (jobs) => `${jobs?.partial ? 'at least ' : ''}${count(jobs?.ready)}`;
+/**
+ * Formats the number of a queue's jobs in one state.
+ * @param {Schemas['JobCounts'] | undefined} jobs
+ * @param {string} state
+ * @param {string} [noun]
+ */
+export function jobCount(jobs, state, noun) {
+  if (state === 'dead')
+    return amount(jobs?.dead, jobs?.dead_is_estimate ? 'about' : 'exactly', noun);
+  if (state === 'ready') return amount(jobs?.ready, readyBound(jobs), noun);
+  return amount(jobs && (Reflect.get(jobs, state) ?? 0), boundOf(jobs), noun);
+}
 
 /** @type {import('../lib/page.js').Page} */
 export async function queuesPage({ query: { search, cursor } }) {
@@ -35,8 +46,8 @@ export async function queuesPage({ query: { search, cursor } }) {
   const groups = page.groups.map((g) => ({ ...g, name: dataOf(g.group, g.group_base64) ?? '' }));
   const dead = (/** @type {(typeof groups)[number]} */ { name, jobs }) =>
     jobs?.dead
-      ? ui.link(href(['queues', name], { state: 'dead' }), ui.badge(deadCount(jobs), 'bad'))
-      : ui.muted(deadCount(jobs));
+      ? ui.link(href(['queues', name], { state: 'dead' }), ui.badge(jobCount(jobs, 'dead'), 'bad'))
+      : ui.muted(jobCount(jobs, 'dead'));
   const list = ui.table(groups, (g) => href([g.name]), [
     [
       'Queue',
@@ -52,16 +63,21 @@ export async function queuesPage({ query: { search, cursor } }) {
       (g) => count(g.http_workers ? g.http_workers + (g.members ?? 0) : g.members),
       'number',
     ],
-    ['Scheduled', (g) => scheduledCount(g.jobs), 'number'],
-    ['Ready', (g) => readyCount(g.jobs), 'number'],
-    ['Running', (g) => count(g.jobs?.running), 'number'],
-    ['Retrying', (g) => ui.flagged(g.jobs?.retrying, 'warn'), 'number'],
-    ['Blocked', (g) => count(g.jobs?.blocked), 'number'],
+    ['Scheduled', (g) => jobCount(g.jobs, 'scheduled'), 'number'],
+    ['Ready', (g) => jobCount(g.jobs, 'ready'), 'number'],
+    ['Running', (g) => jobCount(g.jobs, 'running'), 'number'],
+    [
+      'Retrying',
+      ({ jobs }) => ui.flagged(jobs?.retrying, 'warn', jobCount(jobs, 'retrying')),
+      'number',
+    ],
+    ['Blocked', (g) => jobCount(g.jobs, 'blocked'), 'number'],
     ['Dead', dead, 'number'],
   ]);
   const none = search
-    ? ui.empty('No queue matches.')
+    ? ui.empty(page, 'No queue matches.')
     : ui.empty(
+        page,
         'There are no queues.',
         'Create one here, or in a terminal:',
         'chronos queue create mails',

@@ -5,6 +5,7 @@ import { h } from '../lib/dom.js';
 import { field, filters, input, timeField } from '../lib/forms.js';
 import { href, integerOf, withQuery } from '../lib/location.js';
 import { plural, size } from '../lib/numbers.js';
+import { never } from '../lib/page.js';
 import { payload } from '../lib/payload.js';
 import { dataOf, printable, shellWord, userText } from '../lib/text.js';
 import { time } from '../lib/time.js';
@@ -100,11 +101,12 @@ async function results(summary, context) {
     const command = `echo hello | chronos produce ${shellWord(topic, 'TOPIC')}`;
     const none = isAtNewest(query)
       ? ui.empty(
+          page,
           'There are no records yet.',
           'A pending record appears here when it is due. This appends one now:',
           command,
         )
-      : ui.empty('There are no records from here on.');
+      : ui.empty(page, 'There are no records from here on.');
     return [
       gaps(page),
       records.length > 0 ? list(topic, records) : none,
@@ -189,5 +191,6 @@ export async function recordPage({ params: [name = '', partition, offset] }) {
       [topic, href(['topics', topic])],
     ],
     body: [record.truncated && ui.notice('warn', 'cut', cut), payload(record, details)],
+    refreshMs: never,
   };
 }

@@ -1,13 +1,19 @@
 // The form that schedules a record. It previews the first runs while the reader types.
 
-import { Problem, messageOf, post } from '../lib/api.js';
+import { Problem, get, messageOf, post } from '../lib/api.js';
 import { toast } from '../lib/dialog.js';
 import { find, h, patch } from '../lib/dom.js';
+import { durationField } from '../lib/durations.js';
 import * as forms from '../lib/forms.js';
 import { go, href, refresh } from '../lib/location.js';
+import { plural } from '../lib/numbers.js';
+import { never } from '../lib/page.js';
+import { FieldError, errorSlot, formOf, submitting, valuesOf } from '../lib/submit.js';
 import { printable } from '../lib/text.js';
 import { dateTime, relative, time, zone, zones } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+
+/** @typedef {import('../lib/submit.js').Values} Values */
 
 const { field, input } = forms;
 
@@ -25,13 +31,13 @@ const modes = [
 
 /**
  * Returns the schedule that the form describes, or undefined for a record that is appended at once.
- * @param {forms.Values} values
+ * @param {Values} values
  */
 function scheduleOf(values) {
   const text = (/** @type {string} */ name) => values(name).trim() || undefined;
   const mode = values('mode');
   if (mode === 'now') return undefined;
-  if (!text(mode)) throw new Error('enter when the record is due');
+  if (!text(mode)) throw new FieldError(mode, 'enter when the record is due');
   const id = values('id') || undefined;
   if (mode === 'in') return { id, in: text('in') };
   if (mode === 'due') return { id, due: Number(values('due')) };
@@ -41,15 +47,44 @@ function scheduleOf(values) {
 }
 
 /**
+ * Says what the record's schedule ID would replace.
+ * @param {string} topic
+ * @param {string} id
+ */
+async function replacedBy(topic, id) {
+  // The topic may not exist yet, and a writer may lack the right to read it.
+  const [page, jobs] = await Promise.all([
+    get('/v1/schedules', { topic, id }).catch(() => undefined),
+    get('/v1/schedules/jobs', { topic, id }).catch(() => undefined),
+  ]);
+  const [record] = page?.schedules ?? [];
+  const waiting = (jobs?.dropped ?? 0) - (jobs?.dead ?? 0);
+  const lost = [
+    record &&
+      (record.recurrence
+        ? 'a recurring record'
+        : `the record that is due on ${dateTime(record.due_ms)}`),
+    waiting > 0 && plural(waiting, 'waiting job'),
+  ].filter(Boolean);
+  return (
+    lost.length > 0 && ui.notice('warn', 'replaced', `This ID replaces ${lost.join(' and ')}.`)
+  );
+}
+
+/**
  * Returns undefined if the server does not respond.
- * @param {forms.Values} values
+ * @param {Values} values
  */
 async function previewOf(values) {
   try {
     const schedule = scheduleOf(values);
     if (!schedule) return ui.muted('The record is appended at once.');
     const { runs_ms: runs } = await post('/v1/schedules/preview', {}, schedule);
-    return runs.length > 0 ? ui.lines(runs.map(time)) : ui.muted('This schedule has no runs.');
+    const topic = values('topic').trim();
+    return [
+      runs.length > 0 ? ui.lines(runs.map(time)) : ui.muted('This schedule has no runs.'),
+      !!topic && !!schedule.id && (await replacedBy(topic, schedule.id)),
+    ];
   } catch (error) {
     if (error instanceof Problem && error.status === 0) return undefined;
     return ui.notice('warn', 'error', printable(messageOf(error), 500));
@@ -63,19 +98,14 @@ const previewTitle = () => `Preview (${zone()})`;
 const noPreview = () => ui.muted('The preview needs the server.');
 
 /**
- * Shows the fields of the chosen mode, and the preview of their values.
+ * Renews the preview.
  * @param {HTMLFormElement} form
  * @param {() => void} [onAway] is called if the server does not respond
  */
 function update(form, onAway) {
-  const mode = forms.valuesOf(form)('mode');
-  for (const group of form.querySelectorAll('fieldset')) {
-    const shownIn = group.dataset['modes']?.split(' ');
-    if (shownIn) group.hidden = group.disabled = !shownIn.includes(mode);
-  }
   clearTimeout(previewTimer);
   const own = (previewTimer = window.setTimeout(async () => {
-    const preview = await previewOf(forms.valuesOf(form));
+    const preview = await previewOf(valuesOf(form));
     if (own !== previewTimer) return;
     patch(find('.preview', form), preview ?? noPreview());
     if (!preview) onAway?.();
@@ -84,8 +114,9 @@ function update(form, onAway) {
 
 /** @param {Event} event */
 function oninput(event) {
-  const isSchedule = event.target instanceof Element && event.target.closest('fieldset');
-  if (isSchedule) update(forms.formOf(event), refresh);
+  const isSchedule =
+    event.target instanceof Element && event.target.closest('fieldset, [name=topic]');
+  if (isSchedule) update(formOf(event), refresh);
 }
 
 /**
@@ -93,16 +124,16 @@ function oninput(event) {
  * @param {HTMLFormElement} form
  */
 function onpatch(form) {
-  patch(find('[data-modes="due"]', form), timeField());
+  patch(find('[data-is="due"]', form), timeField());
   patch(find('.preview-box h3', form), previewTitle());
   update(form);
 }
 
-/** @param {forms.Values} values */
+/** @param {Values} values */
 async function submit(values) {
   const topic = values('topic').trim();
-  if (!topic) throw new Error('enter a topic');
-  const headers = forms.pairsOf(values('headers'), 'header');
+  if (!topic) throw new FieldError('topic', 'enter a topic');
+  const headers = forms.pairsOf(values, 'headers');
   const record = {
     value: values('value'),
     key: values('key') || undefined,
@@ -110,13 +141,14 @@ async function submit(values) {
     schedule: scheduleOf(values),
   };
   const { receipts, warnings = [] } = await post('/v1/topics/{topic}/records', { topic }, record);
-  const due = receipts[0]?.due_ms;
-  const report =
+  const { due_ms: due, duplicate, unchanged } = receipts[0] ?? {};
+  const stored =
     due === undefined
       ? `The record is appended to ${topic}.`
       : `The record is due on ${dateTime(due)}, ${relative(due)}.`;
-  toast([report, ...warnings.map(messageOf)].join(' '));
-  go(due === undefined ? href(['topics', topic]) : href(['pending'], { topic }));
+  const report = duplicate || unchanged ? 'The topic already has this record.' : stored;
+  toast([report, ...(duplicate ? [] : warnings.map(messageOf))].join(' '));
+  go(record.schedule ? href(['pending'], { topic }) : href(['topics', topic]));
 }
 
 /**
@@ -124,10 +156,7 @@ async function submit(values) {
  * @param {string} shownIn the modes, separated by spaces
  * @param {import('../lib/dom.js').Child[]} fields
  */
-function only(shownIn, ...fields) {
-  const hidden = !shownIn.split(' ').includes('in');
-  return h('fieldset', { 'data-modes': shownIn, hidden, disabled: hidden }, ...fields);
-}
+const only = (shownIn, ...fields) => forms.only('mode', shownIn, 'in', fields);
 
 function whenFields() {
   const radios = modes.map(([value, label]) => {
@@ -143,7 +172,10 @@ function whenFields() {
       h('legend', { class: 'unseen' }, 'Kind of schedule'),
       radios,
     ),
-    only('in', field('Delay', input('in', { value: '10m' }), 'For example 90s, 1h30m or 14d.')),
+    only(
+      'in',
+      durationField('Delay', 'in', { value: '10m' }, { hint: 'For example 90s, 1h30m or 14d.' }),
+    ),
     only('due', timeField()),
     only(
       'cron',
@@ -154,7 +186,10 @@ function whenFields() {
       ),
       field('Time zone of the expression', forms.select('tz', zones, zone())),
     ),
-    only('every', field('Every', input('every', { value: '1h' }), 'For example 30s, 5m or 1d.')),
+    only(
+      'every',
+      durationField('Every', 'every', { value: '1h' }, { hint: 'For example 30s, 5m or 1d.' }),
+    ),
     only('cron every', field('Number of runs', input('count', { placeholder: 'No limit' }))),
     only(
       'in due cron every',
@@ -176,7 +211,7 @@ export async function schedulePage({ query }) {
     field('Value', area('value', 8)),
     field('Headers', area('headers', 2), 'One name=value on each line.'),
   );
-  const handlers = { onsubmit: forms.submitting(submit), oninput, onpatch };
+  const handlers = { onsubmit: submitting(submit), oninput, onpatch };
   const form = h(
     'form',
     { class: 'stack', 'data-key': `form ${query['topic']}`, 'data-own': true, ...handlers },
@@ -184,13 +219,13 @@ export async function schedulePage({ query }) {
       ui.card('Record', false, record),
       ui.card('When', false, h('div', { class: 'form' }, whenFields())),
     ),
-    forms.errorSlot(),
+    errorSlot(),
     ui.row(h('button', { class: 'button primary' }, 'Schedule')),
   );
   const preview = h(
     'div',
     { class: 'preview', role: 'status' },
-    (await previewOf(forms.valuesOf(form))) ?? noPreview(),
+    (await previewOf(valuesOf(form))) ?? noPreview(),
   );
   find('.radios', form).parentElement?.append(
     h('div', { class: 'preview-box' }, h('h3', {}, previewTitle()), preview),
@@ -199,5 +234,6 @@ export async function schedulePage({ query }) {
     title: 'Schedule a record',
     parents: [['Pending records', href(['pending'])]],
     body: form,
+    refreshMs: never,
   };
 }

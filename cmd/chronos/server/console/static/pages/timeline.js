@@ -6,15 +6,22 @@ import { histogram, isNarrow, legend } from '../lib/charts.js';
 import { h } from '../lib/dom.js';
 import { filters, refusedFilter, topicField } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
+import { amount, boundOf } from '../lib/known.js';
 import { go, href, integerOf, withQuery } from '../lib/location.js';
-import { count, day, duration, hour, minute, plural, second, sum, year } from '../lib/numbers.js';
+import { day, duration, hour, minute, second, sum, year } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
 import { dataOf, printable } from '../lib/text.js';
-import { dateTime, earliestTime, latestTime, now, relative, time } from '../lib/time.js';
+import { dateTime, earliestTime, latestTime, now, relative } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import { badge } from './history.js';
 import { historyHref } from './history_links.js';
-import { noPendingRecords, recordLink, recurrenceOf, scheduleButton } from './pending_actions.js';
+import {
+  dueTime,
+  noPendingRecords,
+  recordLink,
+  recurrenceOf,
+  scheduleButton,
+} from './pending_actions.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {{from: number, to: number}} Range */
@@ -114,17 +121,19 @@ function chart(timeline, topic) {
     }));
   const list = (/** @type {number | undefined} */ start, /** @type {number} */ end = Infinity) =>
     href(['pending'], { topic, due_from: start, due_to: end > latestTime ? undefined : end });
-  const about = timeline.estimated ? 'about ' : '';
-  const shown = `${about}${plural(sum(series.map((one) => one.total)), 'record')}`;
+  const bound = timeline.estimated && boundOf(timeline) === 'exactly' ? 'about' : boundOf(timeline);
+  const shown = amount(sum(series.map((one) => one.total)), bound, 'record');
   return [
     h(
       'p',
       { class: 'chart-caption' },
       h('span', {}, ui.link(list(from, to), shown), ` from ${dateTime(from)} to ${dateTime(to)}`),
-      before > 0 && ui.link(list(undefined, from), `${about}${count(before)} earlier`),
-      after > 0 && ui.link(list(Math.min(to, latestTime)), `${about}${count(after)} later`),
+      before > 0 && ui.link(list(undefined, from), `${amount(before, bound)} earlier`),
+      after > 0 && ui.link(list(Math.min(to, latestTime)), `${amount(after, bound)} later`),
       ui.muted(`Each bar is ${duration(step)}.`),
-      ui.muted('The chart shows only the next run of a recurring record, such as a cron.'),
+      ui.muted(
+        'The chart shows only the next run of a recurring record, even if a pause skips it.',
+      ),
     ),
     h(
       'div',
@@ -139,7 +148,7 @@ function chart(timeline, topic) {
       series.map((one) => [
         one.color,
         one.topic === undefined ? one.name : ui.link(withQuery({ topic: one.topic }), one.name),
-        count(one.total),
+        amount(one.total, bound),
       ]),
     ),
   ];
@@ -160,7 +169,8 @@ function lastRunOf({ topic, id, id_base64: base64, last_run: last }) {
 }
 
 /** @param {Schemas['Page']} page */
-function recurringCard({ schedules, next_cursor: next }) {
+function recurringCard(page) {
+  const { schedules, next_cursor: next } = page;
   const later = (/** @type {Schemas['Schedule']} */ { next_runs_ms: runs = [] }) =>
     runs.length > 1
       ? h(
@@ -168,22 +178,32 @@ function recurringCard({ schedules, next_cursor: next }) {
           { class: 'runs' },
           runs.slice(1).map((ms) => h('span', {}, dateTime(ms).replace(/:00$/, ''))),
         )
-      : ui.muted('This is the last run.');
+      : ui.muted(runs.length === 1 ? 'This is the last run.' : '–');
   const rule = (/** @type {Schemas['Schedule']} */ { recurrence, paused }) =>
     recurrence && recurrenceOf(recurrence, paused);
   const list = ui.table(schedules, (s) => `${s.topic} ${s.partition} ${s.position}`, [
     ['Record', (s) => ui.stacked(recordLink(s), s.topic)],
     ['Schedule', rule],
     ['Last run', lastRunOf, 'wide'],
-    ['Next run', (s) => time(s.due_ms)],
+    ['Next run', dueTime],
     ['Later runs', later, 'wide'],
   ]);
   const none = ui.empty(
+    page,
     'No record repeats.',
     'This command schedules a record for every weekday morning:',
     "chronos schedule put --topic reports --id daily --value go --cron '30 9 * * MON-FRI'",
   );
-  return ui.card('Recurring records', false, schedules.length > 0 ? list : none, ui.pager(next));
+  return ui.card(
+    'Recurring records',
+    false,
+    schedules.length > 0
+      ? list
+      : next
+        ? ui.message('None so far.', 'The next page continues the search.')
+        : none,
+    ui.pager(next),
+  );
 }
 
 /**
@@ -209,7 +229,7 @@ async function results(topic, query) {
       ui.card(
         'Due times',
         controls(range, isFixed ? undefined : preset, timeline),
-        timeline.pending > 0 ? chart(timeline, topic) : noPendingRecords(topic),
+        timeline.pending > 0 ? chart(timeline, topic) : noPendingRecords(timeline, topic),
       ),
       page && recurringCard(page),
     ],

@@ -1,20 +1,24 @@
 // One topic, with tabs for its records, partitions and configs.
 
-import { get, pageSize, post, remove } from '../lib/api.js';
-import { act, ask } from '../lib/dialog.js';
+import { get, pageSize, remove } from '../lib/api.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
 import { field, input } from '../lib/forms.js';
+import { amount } from '../lib/known.js';
 import { go, href } from '../lib/location.js';
 import { count, duration, plural, size } from '../lib/numbers.js';
 import { live, relaxed } from '../lib/page.js';
-import { printable, userText } from '../lib/text.js';
+import { tokenOf } from '../lib/preview.js';
+import { FieldError } from '../lib/submit.js';
+import { dataOf, printable, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
 import { pauseButton, scheduleButton } from './pending_actions.js';
+import { jobCount, readyBound } from './queues.js';
 import { isFollowing, recordsTab, refusalOf } from './records.js';
+import { configList } from './topic_configs.js';
 import { topicBadges } from './topics.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
-/** @typedef {Schemas['TopicConfigs']['configs'][number]} Config */
 
 /** @param {Schemas['TopicDetail']} detail */
 function partitionsTab({ summary: { topic }, partitions, next_cursor: next }) {
@@ -66,7 +70,11 @@ function tierNotices(partitions) {
 function sizeFigures({ bytes, tiers }) {
   const isLate = tiers !== undefined && tiers.upload_overdue_ms >= overdueMsMin;
   return [
-    { label: tiers ? 'Local size' : 'Size', value: size(bytes), note: 'of one replica' },
+    {
+      label: tiers ? 'Local size' : 'Size',
+      value: amount(bytes, 'exactly', size),
+      note: 'of one replica',
+    },
     tiers && { label: 'Remote size', value: size(tiers.remote_bytes), note: 'in remote storage' },
     tiers && {
       label: 'Upload lag',
@@ -75,69 +83,6 @@ function sizeFigures({ bytes, tiers }) {
       tone: isLate && /** @type {const} */ ('warn'),
     },
   ];
-}
-
-/**
- * @param {string} topic
- * @param {string} name
- * @param {string | null} value is null for the default
- */
-async function setConfig(topic, name, value) {
-  await post('/v1/topics/{topic}/configs', { topic }, { set: { [name]: value } });
-  return value === null ? `${name} has its default again.` : `${name} is now ${value}.`;
-}
-
-/**
- * @param {string} topic
- * @param {Config} config
- */
-function configButtons(topic, { name, value, description, is_default: isDefault }) {
-  const edit = () =>
-    ask({
-      title: `Edit ${name}`,
-      body: field('Value', input('value', { value: value ?? '', class: 'code' }), description),
-      confirm: 'Save',
-      run: (values) => setConfig(topic, name, values('value').trim()),
-    });
-  const reset = () =>
-    ask({
-      title: `Reset ${name}?`,
-      body: h(
-        'p',
-        {},
-        "The topic will use the server's default in place of ",
-        userText(value ?? ''),
-        '.',
-      ),
-      confirm: 'Reset',
-      run: () => setConfig(topic, name, null),
-    });
-  return ui.row(
-    !isDefault && ui.button('Reset', reset, 'small', `Reset ${name}`),
-    ui.button('Edit', edit, 'small', `Edit ${name}`),
-  );
-}
-
-/**
- * Returns a large number of milliseconds or bytes in a readable unit.
- * @param {Config} config
- */
-function inUnits({ name, value }) {
-  const n = Number(value);
-  if (!(n >= 1024 && Number.isSafeInteger(n))) return false;
-  return name.endsWith('.ms') ? duration(n) : name.endsWith('.bytes') && size(n);
-}
-
-/** @param {string} topic */
-async function configList(topic) {
-  const { configs } = await get('/v1/topics/{topic}/configs', { topic });
-  configs.sort((a, b) => Number(a.is_default) - Number(b.is_default) || (a.name < b.name ? -1 : 1));
-  return ui.table(configs, (c) => c.name, [
-    ['Name', (c) => ui.stacked(h('code', {}, c.name), c.description), 'widest'],
-    ['Value', (c) => ui.stacked(userText(c.value ?? undefined), inUnits(c))],
-    ['Source', (c) => (c.is_default ? ui.muted('Default') : ui.badge('This topic', 'info'))],
-    ['Actions', (c) => (c.read_only ? ui.muted('Read-only') : configButtons(topic, c)), 'actions'],
-  ]);
 }
 
 /** @param {string} topic */
@@ -150,28 +95,52 @@ async function configsTab(topic) {
   return ui.card('Configs', deletion, await configList(topic).catch(refusalOf));
 }
 
-/** @param {string} topic */
+/** @param {Schemas['TopicDetail']} detail */
+function queuesNotice({ queues = [], queues_partial: isPartial }) {
+  const lines = queues.map(({ group, group_base64: base64, jobs, dead_letters: hasDeadOnly }) => {
+    const unfinished = jobs && jobs.ready + jobs.running + jobs.retrying + jobs.blocked;
+    const live = hasDeadOnly
+      ? ''
+      : `${amount(unfinished, readyBound(jobs), 'unfinished job')} and `;
+    const name = userText(dataOf(group, base64));
+    return ['The queue ', name, ` has ${live}${jobCount(jobs, 'dead', 'dead job')}.`];
+  });
+  if (lines.length > 0) lines.push(['A queue stays, but its jobs in this topic are lost.']);
+  if (isPartial) lines.push(['A broker did not respond, so the topic may have unknown queues.']);
+  return lines.length > 0 && ui.notice('warn', 'queues', ui.lines(lines));
+}
+
+/**
+ * @param {string} topic
+ * @returns {Promise<import('../lib/dialog.js').Dialog>}
+ */
 async function deleteTopic(topic) {
-  const { records, pending } = (await get('/v1/topics/{topic}', { topic, limit: 1 })).summary;
-  const content =
-    records === undefined || pending === undefined
-      ? 'all its records, including the pending ones'
-      : `${plural(records, 'record')} and ${plural(pending, 'pending record')}`;
-  ask({
+  const path = '/v1/topics/{topic}';
+  const detail = await get(path, { topic, limit: 1, queues: true });
+  const records = amount(detail.summary.records, 'at most', 'record');
+  const pending = amount(detail.summary.pending, 'exactly', 'pending record');
+  return {
     title: `Delete ${topic}?`,
     body: [
-      h('p', {}, `This deletes ${content}. It cannot be undone.`),
+      h(
+        'p',
+        {},
+        `This deletes ${records} and ${pending}, and all that arrive until you confirm.`,
+        ' It cannot be undone.',
+      ),
+      queuesNotice(detail),
       field("Type the topic's name to confirm", input('name', { required: true })),
     ],
     confirm: 'Delete topic',
     danger: true,
     async run(values) {
-      if (values('name').trim() !== topic) throw new Error(`the name must be ${topic}`);
-      await remove('/v1/topics/{topic}', { topic });
+      if (values('name').trim() !== topic)
+        throw new FieldError('name', `the name must be ${topic}`);
+      await remove(path, { topic, preview: tokenOf(detail) });
       go(href(['topics']));
       return `Deleted ${topic}.`;
     },
-  });
+  };
 }
 
 /** @type {import('../lib/page.js').Page} */
@@ -194,10 +163,10 @@ export async function topicPage(context) {
     body: [
       ui.partial(detail),
       ui.figures([
-        { label: 'Records', value: count(summary.records), note: 'visible to consumers' },
+        { label: 'Records', value: amount(summary.records, 'at most'), note: 'counted by offsets' },
         {
           label: 'Pending',
-          value: count(summary.pending),
+          value: amount(summary.pending, 'exactly'),
           note: ui.link(href(['pending'], { topic }), 'List pending records'),
         },
         {

@@ -1,11 +1,14 @@
 // The users who log in with a password.
 
 import { get, pageSize, post, remove } from '../lib/api.js';
-import { ask } from '../lib/dialog.js';
+import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
 import { field, input, searchFilter } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
+import { amount } from '../lib/known.js';
 import { href } from '../lib/location.js';
+import { relaxed } from '../lib/page.js';
+import { FieldError } from '../lib/submit.js';
 import { printable, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
 import { withoutAuthorization } from './login.js';
@@ -37,10 +40,13 @@ export function securityHead({ authorization }, tab) {
   ];
 }
 
-/** @param {string} [existing] the user whose password changes, or undefined for a new user */
+/**
+ * @param {string} [existing] the user whose password changes, or undefined for a new user
+ * @returns {import('../lib/dialog.js').Dialog}
+ */
 function setPassword(existing) {
   const secret = { type: 'password', required: true, autocomplete: 'new-password' };
-  ask({
+  return {
     title:
       existing === undefined ? 'Add a user' : `Change the password of ${printable(existing, 40)}`,
     body: [
@@ -62,26 +68,32 @@ function setPassword(existing) {
           .trim()
           .replace(/^User:/i, '');
       const password = values('password');
-      if (password !== values('repeated')) throw new Error('the two passwords are different');
+      if (password !== values('repeated'))
+        throw new FieldError('repeated', 'the two passwords are different');
       if (existing === undefined) {
         // The request would replace the password of an existing user without a word.
         const { users } = await get('/v1/users', { search: user, limit: 1000 });
-        if (users.some((one) => one.user === user)) throw new Error('this user exists already');
+        if (users.some((one) => one.user === user))
+          throw new FieldError('user', 'this user exists already');
       }
       const { created } = await post('/v1/users', {}, { user, password });
       return created ? `Added ${user}.` : `Changed the password of ${user}.`;
     },
-  });
+  };
 }
 
 /** @param {string} user */
-function deleteUser(user) {
-  ask({
+async function deleteUser(user) {
+  const principal = `User:${user}`;
+  const { acls, next_cursor: more } = await get('/v1/acls', { search: principal, limit: 1000 });
+  const own = acls.filter((acl) => acl.principal === principal && acl.permission === 'Allow');
+  const lost = amount(own.length, more ? 'at least' : 'exactly', 'Allow ACL');
+  return {
     title: `Delete ${printable(user, 40)}?`,
     body: h(
       'p',
       {},
-      'The user can no longer log in with a password. The Allow ACLs of the user are deleted too.',
+      `The user can no longer log in with a password, and loses ${lost}.`,
       ' Records that the user has scheduled are still delivered, and recurring ones continue.',
     ),
     confirm: 'Delete user',
@@ -90,7 +102,7 @@ function deleteUser(user) {
       await remove('/v1/users/{user}', { user });
       return `Deleted ${user}.`;
     },
-  });
+  };
 }
 
 /** @type {import('../lib/page.js').Page} */
@@ -101,11 +113,16 @@ export async function usersPage({ query: { search, cursor }, session }) {
     ui.row(
       ui.button(
         'Change password',
-        () => setPassword(user),
+        act(() => setPassword(user)),
         'small',
         `Change password of ${printable(user)}`,
       ),
-      ui.button('Delete', () => deleteUser(user), 'small danger', `Delete ${printable(user)}`),
+      ui.button(
+        'Delete',
+        act(() => deleteUser(user)),
+        'small danger',
+        `Delete ${printable(user)}`,
+      ),
     );
   const list = ui.table(page.users, (u) => u.user, [
     ['User', (u) => ui.row(userText(u.user), u.super_user && ui.badge('Super user', 'info'))],
@@ -117,8 +134,8 @@ export async function usersPage({ query: { search, cursor }, session }) {
     isAdministrator(session) && ['Actions', buttons, 'actions'],
   ]);
   const none = search
-    ? ui.empty('No user matches.')
-    : ui.empty(
+    ? ui.message('No user matches.')
+    : ui.message(
         'There are no users.',
         'Add one here, or in a terminal:',
         'chronos user create billing --write invoices',
@@ -128,11 +145,16 @@ export async function usersPage({ query: { search, cursor }, session }) {
     summary: 'Users and ACLs apply to Kafka clients, the HTTP API and this console.',
     actions:
       isAdministrator(session) &&
-      ui.button([icon('plus'), 'Add a user'], () => setPassword(), 'primary'),
+      ui.button(
+        [icon('plus'), 'Add a user'],
+        act(() => setPassword()),
+        'primary',
+      ),
     body: [
       securityHead(session, 'users'),
       searchFilter(search),
       ui.card('Users', false, page.users.length > 0 ? list : none, ui.pager(page.next_cursor)),
     ],
+    refreshMs: relaxed,
   };
 }
