@@ -47,7 +47,7 @@ const looks = {
   unknown: ['Unknown', 'plain'],
 };
 
-/** The states in which a job has a page of its own. */
+/** The fates with which a job has a page of its own. */
 const listedStates = ['ready', 'running', 'retrying', 'blocked', 'dead'];
 
 /**
@@ -67,12 +67,7 @@ const reasonMax = 10_000;
 export const badge = (name) => ui.badge(...(looks[name] ?? [name, 'plain']));
 
 /** @param {Job} job */
-const isCancelled = ({ state, why, cancelled }) =>
-  why === 'cancelled' || (state === 'dead' && !!cancelled);
-
-/** @param {Job} job */
-const jobBadge = (job) =>
-  badge(isCancelled(job) ? 'cancelled' : job.unlisted ? 'dropped' : job.state);
+const jobBadge = (job) => badge(job.fate);
 
 /** @param {Schemas['QueueHistory']} queue */
 const nameOf = (queue) => dataOf(queue.group, queue.group_base64) ?? '';
@@ -156,10 +151,8 @@ function jobOf(topic, queue, job, subject) {
     next !== undefined && ` The next attempt is on ${dateTime(next)}, ${relative(next)}.`,
     letters && [' Its dead letter is in topic ', ui.link(href(['topics', letters]), letters), '.'],
     job.reasons_hidden && ' Its reasons need Read on the dead-letter topic.',
-    listedStates.includes(job.state) &&
-      !job.redriven_ms &&
-      !job.unlisted &&
-      !isCancelled(job) && [
+    listedStates.includes(job.fate) &&
+      !job.redriven_ms && [
         ' ',
         ui.link(href(['queues', name, topic, partition, offset]), 'Open the job'),
       ],
