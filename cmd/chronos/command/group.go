@@ -96,13 +96,14 @@ const offsetsTopic, transactionsTopic = "__consumer_offsets", "__transaction_sta
 // partition of their coordinators' topic has no leader. Not every user may see that topic, but
 // each can see that the cluster has no controller.
 func (c Admin) coordinatorGap(ctx context.Context, topic, things string) error {
-	found, err := service.Metadata(ctx, c.Raw, topic)
+	// A request that names the topic would leave a denial in the audit log.
+	found, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.Raw)
 	if err != nil {
 		return err
 	}
 	isMissing := found.ControllerID < 0
 	for _, t := range found.Topics {
-		isMissing = isMissing || slices.ContainsFunc(t.Partitions,
+		isMissing = isMissing || t.Topic != nil && *t.Topic == topic && slices.ContainsFunc(t.Partitions,
 			func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader < 0 })
 	}
 	if !isMissing {
