@@ -139,6 +139,14 @@ func TestASeriesRunsOnlyAsShown(t *testing.T) {
 		s.await("GET /v1/schedules?topic=runs", `.1","state":"pending"`)
 		s.want(confirmed, `"matched":0`)
 	})
+	run("ended", func(s queueSession, of string) {
+		const declare = `POST /v1/topics/ended/records {"value":"v","schedule":{"id":"r","every":"1h","in":"0s","count":1}}`
+		confirmed := s.preview(bulkCancel+of+`,"id_prefix":"r"}`, `"matched":0`)
+		s.want(declare, "200 ")
+		s.await("GET /v1/schedules/count?topic=ended", `{"pending":0,`)
+		s.want(confirmed, `"matched":0`)
+		s.want(declare, `"unchanged":true`) // The cancellation has not reached the later series.
+	})
 	run("trigger", func(s queueSession, of string) {
 		s.add("trigger", "hourly", 1, `,"every":"1h","in":"1h"`)
 		for _, want := range []string{`{"done":true}`, `{"done":true,"duplicate":true}`} {

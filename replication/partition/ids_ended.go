@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -54,8 +55,8 @@ func (p *Partition) SkipRuns(
 }
 
 // ForgetEnded cancels the ended recurring records whose schedule IDs have a prefix, so that they
-// can be declared afresh.
-func (p *Partition) ForgetEnded(ctx context.Context, prefix string) error {
+// can be declared afresh. If end is not nil, the records from there on stay.
+func (p *Partition) ForgetEnded(ctx context.Context, prefix string, end *entry.Position) error {
 	s := p.Schedule()
 	if s == nil {
 		return nil
@@ -68,11 +69,15 @@ func (p *Partition) ForgetEnded(ctx context.Context, prefix string) error {
 		if err != nil {
 			return p.lookupError(err)
 		}
-		commands := make([]staging.Command, len(page))
+		var commands []staging.Command
 		for i := range page {
-			commands[i] = staging.Command{Op: staging.OpCancelledElsewhere, ID: []byte(page[i].ID)}
-			commands[i].Key.Position = page[i].Position
-			commands[i].Key.Offset++ // A later record with the ID stays.
+			if end != nil && page[i].Position.Offset >= end.Offset {
+				continue
+			}
+			c := staging.Command{Op: staging.OpCancelledElsewhere, ID: []byte(page[i].ID)}
+			c.Key.Position = page[i].Position
+			c.Key.Offset++ // A later record with the ID stays.
+			commands = append(commands, c)
 		}
 		if len(commands) > 0 {
 			err = p.ApplyRemote(ctx, commands)

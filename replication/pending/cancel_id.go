@@ -46,7 +46,7 @@ func cancelIDAsLeader(ctx context.Context, n *leaderView, c IDCancellation) (Res
 			if err := p.CancelJobsByPrefix(ctx, string(c.ID), end); err != nil {
 				return err
 			}
-			return p.ForgetEnded(ctx, string(c.ID))
+			return p.ForgetEnded(ctx, string(c.ID), end)
 		default:
 			removed, err := p.CancelID(ctx, string(c.ID), c.IsLocal)
 			r.Done, n.isDone = removed > 0 || !c.IsPending, removed > 0
