@@ -1,9 +1,11 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -28,6 +30,9 @@ type lane struct {
 
 	// During a turn, only its goroutine uses these fields.
 	hasFailed bool // its last request had a problem
+	// size limits the rows of a request. It outlasts a step, which may end before it has isolated a
+	// bad row.
+	size int
 	// countsFrom is the latest Elapsed time from which the delay of a forwarded row may have counted.
 	// No later row's counts from an earlier time, so equal delays end in the order of their rows.
 	countsFrom time.Duration
@@ -39,7 +44,7 @@ type lane struct {
 }
 
 func newLane(queue string) *lane {
-	return &lane{queue: queue, countsFrom: math.MinInt64 / 2}
+	return &lane{queue: queue, size: rowsMax, countsFrom: math.MinInt64 / 2}
 }
 
 // progress is the state of a queue after a step or a turn.
@@ -112,21 +117,23 @@ type refusal struct {
 
 // sendAll sends one request after the other, and begins none after turnLength.
 func (f *Forwarder) sendAll(ctx context.Context, l *lane, rows []row) (done result) {
-	size, end := rowsMax, f.o.Clock.Elapsed()+turnLength
+	end := f.o.Clock.Elapsed() + turnLength
 	for len(rows) > 0 && done.problem == nil && f.o.Clock.Elapsed() < end {
-		q := newRequest(l.queue, rows[:min(size, len(rows))], f.o.Clock.Elapsed()-l.countsFrom)
+		q := newRequest(l.queue, rows[:min(l.size, len(rows))], f.o.Clock.Elapsed()-l.countsFrom)
 		o := f.send(ctx, l, &q)
 		done.stored, done.problem = append(done.stored, o.stored...), o.problem
 		rows = rows[len(q.records):]
 		switch {
 		case o.invalid == nil:
-			size = min(2*size, rowsMax)
+			l.size = min(2*l.size, rowsMax)
 		case len(q.records) == 1:
 			done.refused = append(done.refused, refusal{q.records[0], o.invalid})
 		default: // Halving finds the culprit.
-			rows, size = append(o.failed, rows...), len(q.records)/2
+			rows, l.size = append(o.failed, rows...), len(q.records)/2
 		}
 	}
+	// The partitions of a request fail separately, so a later row may have been stored first.
+	slices.SortFunc(done.stored, func(a, b record) int { return cmp.Compare(a.seq, b.seq) })
 	return done
 }
 
