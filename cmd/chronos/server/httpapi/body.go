@@ -7,6 +7,7 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"os"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -69,9 +70,18 @@ func readText(r *http.Request) ([]byte, error) {
 	case errors.As(err, &large):
 		return nil, err
 	case err != nil:
-		return nil, invalidf("the request cannot be read")
+		return nil, unreadBody(err)
 	}
 	return textOf(text)
+}
+
+// unreadBody is the problem of a body that could not be read. A stall of the network is no fault of
+// the request, which a client would give up if it were called invalid.
+func unreadBody(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return problemf(kindTimedOut, "the body has not arrived in time; try again, or send less")
+	}
+	return invalidf("the request cannot be read")
 }
 
 // textOf is like readText for a body that has been read.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strconv"
 
 	"go.uber.org/zap"
@@ -121,10 +120,8 @@ func (c *call) readRecords(memory *reservation) ([]ingest.Record, error) {
 	switch {
 	case errors.As(err, new(*http.MaxBytesError)), errors.As(err, new(*Problem)):
 		return nil, err
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, invalidf("the body has not arrived in time; send fewer records in a request")
 	case err != nil:
-		return nil, invalidf("the request cannot be read")
+		return nil, unreadBody(err)
 	}
 	records, err := ingest.Decode(body, c.request.Header.Values("Idempotency-Key"))
 	if err != nil {

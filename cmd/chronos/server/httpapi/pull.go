@@ -117,7 +117,7 @@ func (c *call) readPullBody(into any) error {
 	case errors.As(err, new(*http.MaxBytesError)), errors.As(err, new(*Problem)):
 		return err
 	case err != nil:
-		return invalidf("the request cannot be read")
+		return unreadBody(err)
 	case len(text) == 0:
 		return nil
 	}
