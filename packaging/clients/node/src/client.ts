@@ -1,5 +1,6 @@
 import { URLSearchParams } from 'node:url';
 
+import { noteCancellation } from './chain.js';
 import { InvalidError, checkNames } from './errors.js';
 import { type HandleOptions, Handling } from './handling.js';
 import type { Handler } from './job.js';
@@ -33,6 +34,8 @@ export interface QueueSettings {
   backoffJitter?: number | undefined;
   /** How long a worker holds a job without renewing its lock. */
   lock?: Duration | undefined;
+  /** The time limit of an attempt, or "forever". The default is 12 hours. */
+  timeout?: Duration | undefined;
   deadLetterRetention?: Duration | undefined;
   /** A job is dropped while another with its ID is unfinished. */
   unique?: boolean | undefined;
@@ -62,6 +65,7 @@ const SETTINGS: (keyof QueueSettings)[] = [
   'backoffMax',
   'backoffJitter',
   'lock',
+  'timeout',
   'deadLetterRetention',
   'unique',
   'ordered',
@@ -157,7 +161,7 @@ export class Queue<T = unknown> {
     if (arguments.length > 2) {
       throw new InvalidError('add takes (data, options); put a name for the job into its data');
     }
-    return await this.#send(encodeJob(data, options), options);
+    return await this.#send(encodeJob(this.name, data, options), options);
   }
 
   /**
@@ -173,7 +177,7 @@ export class Queue<T = unknown> {
       throw new InvalidError('addMany takes a list, as in [{ data: 1 }, { data: 2, id: "b" }]');
     }
     // A generator may change a job after it has yielded it, so each is encoded at once.
-    const encoded = Array.from(jobs, (job) => encodeOneOfMany(job, options));
+    const encoded = Array.from(jobs, (job) => encodeOneOfMany(this.name, job, options));
     if (options.tx === undefined) {
       const calls = encoded.map((one) =>
         one instanceof InvalidError ? Promise.reject(one) : this.#producer.send(one),
@@ -187,17 +191,19 @@ export class Queue<T = unknown> {
       throw new InvalidError(`the job at index ${index} is invalid: ${one.message}`);
     });
     await insert(options.tx, this.name, records);
-    return records.map(() => ({ duplicate: false }));
+    return records.map(() => ({ duplicate: false, cancelled: false }));
   }
 
   /** Cancels the job with this ID in any state, and stops a running one. `get` shows the effect. */
   async cancel(id: string, options: CancelOptions = {}): Promise<void> {
-    await this.#send(encodeCancellation(id, options), options);
+    const record = encodeCancellation(id, options);
+    noteCancellation(this.name, id);
+    await this.#send(record, options);
   }
 
   #send(record: Encoded, { tx }: TransactionOptions): Promise<Added> {
     if (tx === undefined) return this.#producer.send(record);
-    return insert(tx, this.name, [record]).then(() => ({ duplicate: false }));
+    return insert(tx, this.name, [record]).then(() => ({ duplicate: false, cancelled: false }));
   }
 
   /** Returns what has become of the job with this ID, by default until 7 days after its end. */
@@ -231,13 +237,14 @@ export class Queue<T = unknown> {
 }
 
 function encodeOneOfMany(
+  topic: string,
   job: { data: unknown } & JobOptions,
   batch: TransactionOptions,
 ): Encoded | InvalidError {
   if (typeof job !== 'object' || !job) return new InvalidError('give each job as { data }');
   const { data, ...options } = job;
   try {
-    return encodeJob(data, options, batch);
+    return encodeJob(topic, data, options, batch);
   } catch (error) {
     if (error instanceof InvalidError) return error;
     throw error;

@@ -52,6 +52,11 @@ export class UnavailableError extends ChronosError {
   override name = 'UnavailableError';
 }
 
+/** A handler has ignored the end of its time limit. Only the end of the process can stop it. */
+export class StuckError extends ChronosError {
+  override name = 'StuckError';
+}
+
 const PROBLEM_PREFIX = 'urn:chronosdb:problem:';
 const UNCONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN)$/;
 const URL_ADVICE =

@@ -7,6 +7,7 @@ export {
   ConfigError,
   InvalidError,
   NotFoundError,
+  StuckError,
   UnavailableError,
 } from './errors.js';
 export type { Around, HandleOptions, Handling } from './handling.js';

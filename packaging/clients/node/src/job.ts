@@ -20,9 +20,9 @@ export interface Job<T = unknown> {
   readonly attempt: number;
   readonly deadline?: Date;
   /**
-   * Tells the handler to stop, because the job was cancelled, its lock is lost, or the worker's
-   * grace period is over. Pass it to whatever the handler waits for. Once it has fired, the
-   * handler's outcome is ignored.
+   * Tells the handler to stop, because the job was cancelled, its lock is lost, or its time limit or
+   * the worker's grace period is over. Pass it to whatever the handler waits for. Once it has fired,
+   * the handler's outcome is ignored.
    */
   readonly signal: AbortSignal;
 }
@@ -47,7 +47,7 @@ export class RetryError extends Error {
   }
 }
 
-/** A handler throws this to put its job off for up to 24 hours, without using an attempt. */
+/** A handler throws this to put its job off, without using an attempt. */
 export class Defer extends Error {
   override name = 'Defer';
   constructor(readonly delay: Duration) {
@@ -98,6 +98,10 @@ export interface Received {
   offset: number;
   attempt: number;
   deadline_ms?: number;
+  /** An earlier attempt may have crashed its worker. */
+  suspect?: boolean;
+  /** Names the job in the records of its successors. */
+  parent?: string | undefined;
   id?: string;
   key?: string;
   value?: string;
@@ -106,10 +110,11 @@ export interface Received {
 }
 
 /**
- * Why a handler was told to stop. `lost` means that the attempt is over. After `interrupted`, the
- * lock may still be valid.
+ * Why a handler was told to stop. `lost` means that the attempt is over. After the others, the
+ * lock may still be valid. A later kind in this list overrides an earlier one.
  */
-export type Stop = 'interrupted' | 'lost';
+const STOPS = ['interrupted', 'overdue', 'lost'] as const;
+export type Stop = (typeof STOPS)[number];
 
 /** The worker's side of a job. What only some handlers need is created on first use. */
 export class Attempt<T = unknown> implements Job<T> {
@@ -152,6 +157,10 @@ export class Attempt<T = unknown> implements Job<T> {
     return (this.#abort ??= new AbortController()).signal;
   }
 
+  get received(): Received {
+    return this.#received;
+  }
+
   get receipt(): string {
     return this.#received.receipt;
   }
@@ -161,7 +170,7 @@ export class Attempt<T = unknown> implements Job<T> {
   }
 
   stop(kind: Stop, why: string): void {
-    if (this.#stop !== 'lost') this.#stop = kind;
+    if (!this.#stop || STOPS.indexOf(kind) > STOPS.indexOf(this.#stop)) this.#stop = kind;
     (this.#abort ??= new AbortController()).abort(new Error(`${this} must stop: ${why}`));
   }
 

@@ -12,17 +12,32 @@ interface Lock {
   /** When the lock runs out, by the monotonic clock. */
   endsAt: number;
   isRenewable: boolean;
+  /** When the time limit ends, and after that when the handler counts as stuck. */
+  overdueAt: number;
+  stuckAt: number;
+}
+
+/** What a poll says about its jobs. */
+export interface Terms {
+  lock_ms: number;
+  timeout_ms?: number;
 }
 
 const TICK_MS = 100;
 /** A renewal also reports cancellations, so it comes at least this often. */
 const RENEWAL_MAX_MS = 5000;
 const RETRY_MAX_MS = 1000;
+/** How long a handler may ignore the end of its time limit. */
+export const STUCK_MS = 10_000;
 
-/** Renews the locks of a worker's running jobs in one request, and stops a job that loses its own. */
+/**
+ * Renews the locks of a group's running jobs in one request. It stops a job that loses its lock, or
+ * reaches its time limit.
+ */
 export class Locks {
   readonly #transport: Transport;
   readonly #path: string;
+  readonly #onStuck: (job: Attempt) => void;
   readonly #held = new Map<Attempt, Lock>();
   /** Ends the last renewal of a closed worker. */
   readonly #unneeded = new Latch();
@@ -33,19 +48,24 @@ export class Locks {
   /** Infinity while a renewal is in flight. */
   #renewsAt = 0;
 
-  constructor(transport: Transport, queuePath: string) {
+  constructor(transport: Transport, queuePath: string, onStuck: (job: Attempt) => void) {
+    this.#onStuck = onStuck;
     this.#transport = transport;
     this.#path = `${queuePath}/extend`;
   }
 
   /** Takes the jobs of a poll that was sent at `sentAt`. They may start when this has resolved. */
-  async hold(jobs: Attempt[], lockMs: number, sentAt: number): Promise<void> {
+  async hold(jobs: Attempt[], terms: Terms, sentAt: number): Promise<void> {
+    const { lock_ms: lockMs, timeout_ms = Infinity } = terms;
     const now = readClock();
     this.#lockMs = lockMs;
     // A late response may have waited for a frozen process, while another worker got its jobs.
     const isLate = now - sentAt > lockMs / 3;
     const endsAt = (isLate ? now : sentAt) + lockMs;
-    for (const job of jobs) this.#held.set(job, { endsAt, isRenewable: true });
+    const overdueAt = now + timeout_ms;
+    for (const job of jobs) {
+      this.#held.set(job, { endsAt, isRenewable: true, overdueAt, stuckAt: Infinity });
+    }
     if (!this.#timer) {
       this.#timer = setInterval(() => this.#tick(), TICK_MS);
       this.#tickedAt = now;
@@ -111,8 +131,22 @@ export class Locks {
       this.#timer = undefined;
       return;
     }
-    for (const job of this.#held.keys()) this.check(job);
+    for (const [job, lock] of this.#held) {
+      this.check(job);
+      this.#checkTimeLimit(job, lock, now);
+    }
     if (now >= this.#renewsAt) void this.#renewAll(now);
+  }
+
+  #checkTimeLimit(job: Attempt, lock: Lock, now: number): void {
+    if (now >= lock.overdueAt) {
+      lock.overdueAt = Infinity;
+      lock.stuckAt = now + STUCK_MS;
+      this.#stop(job, 'overdue', 'it has reached its time limit');
+    } else if (now >= lock.stuckAt) {
+      lock.stuckAt = Infinity;
+      this.#onStuck(job);
+    }
   }
 
   async #renewAll(now: number): Promise<void> {

@@ -9,12 +9,14 @@ import type { Encoded } from './record.js';
 import type { Transport } from './transport.js';
 import { nextTurn, now, pause } from './waiting.js';
 
-/** What has become of an added job. With `tx` that is not known yet, so neither field is set. */
+/** What has become of an added job. With `tx` that is not known yet, so no field is set. */
 export interface Added {
   /** The first due time of a scheduled job. It is absent if a response was lost. */
   due?: Date;
   /** The queue already had the given `idempotencyKey`, from an earlier call or a retry. */
   duplicate: boolean;
+  /** A handler has added the job under its own ID, and it is dropped because that was cancelled. */
+  cancelled: boolean;
 }
 
 /** Some jobs of `addMany` have failed. `results` has the outcome of each job, in order. */
@@ -31,6 +33,7 @@ export class BatchError extends ChronosError {
 interface Receipt {
   due_ms?: number;
   duplicate: boolean;
+  cancelled?: boolean;
   error?: string;
 }
 
@@ -160,8 +163,8 @@ function refusedRetry(cause: ChronosError): UnavailableError {
   return new UnavailableError(text, { cause });
 }
 
-function addedOf({ due_ms, duplicate }: Receipt, record: Encoded): Added {
+function addedOf({ due_ms, duplicate, cancelled = false }: Receipt, record: Encoded): Added {
   const due = due_ms === undefined ? undefined : new Date(due_ms);
   // A duplicate of the client's own key means that an earlier attempt of this call has succeeded.
-  return { due, duplicate: duplicate && record.hasOwnKey };
+  return { due, duplicate: duplicate && record.hasOwnKey, cancelled };
 }

@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { inspect, types } from 'node:util';
 
+import { parentOf } from './chain.js';
 import { InvalidError, checkNames } from './errors.js';
 import type { Transaction } from './outbox.js';
 import { describeFlaw } from './value.js';
@@ -82,7 +83,7 @@ const JOB_OPTIONS: (keyof JobOptions)[] = [
 const ADD_OPTIONS = [...JOB_OPTIONS, 'tx'];
 const RENAMED: Record<string, string> = { delay: 'in', at: 'due', deadline: 'expire' };
 const DURATIONS = new Set(
-  'delay jitter every maxLateness backoff backoffMax lock deadLetterRetention'.split(' '),
+  'delay jitter every maxLateness backoff backoffMax lock timeout deadLetterRetention'.split(' '),
 );
 
 const TIMES = new Set(['at', 'deadline', 'start', 'until']);
@@ -143,7 +144,12 @@ function checkText(name: string, text: unknown): void {
 }
 
 /** Encodes the arguments of `add`, or with `batch` a job of `addMany`. */
-export function encodeJob(data: unknown, options: AddOptions, batch?: TransactionOptions): Encoded {
+export function encodeJob(
+  topic: string,
+  data: unknown,
+  options: AddOptions,
+  batch?: TransactionOptions,
+): Encoded {
   checkNames(options, batch ? JOB_OPTIONS : ADD_OPTIONS, InvalidError);
   if (types.isDate(options.delay)) {
     throw new InvalidError('delay is a Date; give a due time as the option at');
@@ -156,6 +162,7 @@ export function encodeJob(data: unknown, options: AddOptions, batch?: Transactio
   const schedule = fieldsOf(timing);
   if (tx !== undefined) checkForOutbox({ key, headers, ...timing });
   const hasSchedule = Object.keys(schedule).length > 0;
+  schedule.parent = parentOf(topic, options.id);
   const fields =
     valueField(data) +
     field('key', key) +

@@ -1,10 +1,12 @@
 import { AsyncResource } from 'node:async_hooks';
 
+import { runAsParent } from './chain.js';
 import {
   AuthError,
   type ChronosError,
   InvalidError,
   NotFoundError,
+  StuckError,
   UnavailableError,
 } from './errors.js';
 import { type Around, type Group, runToEnd } from './handling.js';
@@ -17,8 +19,8 @@ import {
   RetryError,
   reasonOf,
 } from './job.js';
-import { Locks, type Settled } from './locks.js';
-import { durationText } from './record.js';
+import { Locks, STUCK_MS, type Settled, type Terms } from './locks.js';
+import { type Duration, durationText } from './record.js';
 import { ATTEMPT_MS, type Transport } from './transport.js';
 import {
   Latch,
@@ -36,9 +38,11 @@ interface Settings {
   around: Around | undefined;
 }
 
-interface Polled {
+type Fields = { in?: string; retry_in?: string; reason?: string; final?: boolean };
+type OnRefusal = (refusal: InvalidError) => void;
+
+interface Polled extends Terms {
   jobs: Received[];
-  lock_ms: number;
   results?: Settled[];
 }
 
@@ -51,6 +55,16 @@ const LAST_REPORTS_MS = 5000;
 const REASON_CHARACTERS_MAX = 65_536;
 /** How long a job is put off that this worker cannot start. */
 const PASS_ON = '5s';
+const OVERDUE = "time limit: the attempt has taken longer than the queue's timeout";
+
+/** The one suspect that this process runs. If it crashes the process, no other suspect dies of it. */
+let suspect: Attempt | undefined;
+
+/** A wait that is computed from a point in time may have become negative. */
+function delayText(delay: Duration): string | undefined {
+  if (delay === undefined || delay === null) return undefined;
+  return String(durationText(typeof delay === 'number' ? Math.max(delay, 0) : delay));
+}
 
 /**
  * Runs the jobs of one group, with one poll at a time.
@@ -70,6 +84,9 @@ export class Runner {
   readonly #abandoned = new Latch();
   /** By their positions. */
   readonly #running = new Map<string, Attempt>();
+  /** The running jobs that ignore their time limit, and the error for the first of them. */
+  readonly #stuck = new Set<Attempt>();
+  #stuckError?: StuckError;
   /** The completions that no request has taken yet. */
   readonly #completed: Attempt[] = [];
   /** The number of jobs whose outcomes are in requests other than the poll. */
@@ -87,7 +104,7 @@ export class Runner {
     this.#path = `queues/${encodeURIComponent(group.name)}`;
     this.#group = group;
     this.#settings = settings;
-    this.#locks = new Locks(transport, this.#path);
+    this.#locks = new Locks(transport, this.#path, (job) => this.#onStuck(job));
   }
 
   /** Ends `pollUntilClosed`. */
@@ -108,11 +125,12 @@ export class Runner {
       await this.#report('defer', [new Attempt(job)]);
       throw new InvalidError(this.#describeUnhandled(job));
     }
-    this.#start(polled, sentAt);
-    await this.#until(() => this.#running.size === 0);
+    const count = this.#start(polled, sentAt);
+    await this.#until(() => this.#hasOnlyStuckJobs());
+    if (this.#stuckError) throw this.#stuckError;
     await this.#until(() => this.#isReported(), this.#transport.timeoutMs);
     if (this.#unexpected) throw this.#unexpected.error;
-    return 1;
+    return count;
   }
 
   async pollUntilClosed(): Promise<void> {
@@ -143,6 +161,10 @@ export class Runner {
 
   #freeSlots(): number {
     return this.#group.slots - this.#running.size - this.#reporting;
+  }
+
+  #hasOnlyStuckJobs(): boolean {
+    return this.#running.size === this.#stuck.size;
   }
 
   #isReported(): boolean {
@@ -183,7 +205,8 @@ export class Runner {
     return `the queue ${topic} of the group ${this.#group.name} has no handler here; ${advice}`;
   }
 
-  #start(polled: Polled, sentAt: number): void {
+  /** Returns the number of jobs that it starts. */
+  #start(polled: Polled, sentAt: number): number {
     const jobs: Attempt[] = [];
     const passed: Attempt[] = [];
     for (const received of polled.jobs) {
@@ -191,10 +214,11 @@ export class Runner {
       (this.#admit(job) ? jobs : passed).push(job);
     }
     void this.#report('defer', passed, { in: PASS_ON });
-    if (jobs.length === 0) return;
-    void this.#locks.hold(jobs, polled.lock_ms, sentAt).then(() => {
+    if (jobs.length === 0) return 0;
+    void this.#locks.hold(jobs, polled, sentAt).then(() => {
       for (const job of jobs) this.#context.runInAsyncScope(this.#runApart, this, job);
     });
+    return jobs.length;
   }
 
   /** Gives a job its slot, unless this worker must not run it now. */
@@ -207,6 +231,10 @@ export class Runner {
     if (earlier) {
       this.#locks.lose(earlier);
       return false;
+    }
+    if (job.received.suspect) {
+      if (suspect) return false;
+      suspect = job;
     }
     this.#running.set(job.position, job);
     return true;
@@ -222,14 +250,20 @@ export class Runner {
     let failure: { error: unknown } | undefined;
     this.#locks.check(job); // An earlier handler may have blocked the event loop.
     try {
-      if (!job.stopped) await runToEnd(this.#handlerOf(job)!, job, this.#settings.around);
+      const run = () => runToEnd(this.#handlerOf(job)!, job, this.#settings.around);
+      if (!job.stopped) await runAsParent(job.received, run);
     } catch (error) {
       failure = { error };
     }
     resource.emitDestroy();
     this.#locks.release(job);
     this.#running.delete(job.position);
-    if (job.stopped === 'interrupted') {
+    this.#stuck.delete(job);
+    if (suspect === job) suspect = undefined;
+    if (job.stopped === 'overdue') {
+      this.#unexpected ??= { error: new Error(`${job} has failed: ${OVERDUE}`) };
+      this.#sendFailure(job, OVERDUE);
+    } else if (job.stopped === 'interrupted') {
       // The handler may have returned without doing its work. The server drops a cancelled job.
       void this.#report('defer', [job]);
     } else if (job.stopped !== 'lost') {
@@ -237,6 +271,16 @@ export class Runner {
       else this.#complete(job);
     }
     this.#wake();
+  }
+
+  #onStuck(job: Attempt): void {
+    const text =
+      `${job} still runs ${STUCK_MS / 1000} s after its time limit, so the worker ends; ` +
+      'let the process restart, and pass job.signal to whatever the handler waits for';
+    this.#transport.log(text);
+    this.#stuck.add(job);
+    this.#stuckError ??= new StuckError(text);
+    this.close();
   }
 
   #complete(job: Attempt): void {
@@ -248,11 +292,25 @@ export class Runner {
   }
 
   #fail(job: Attempt, error: unknown): void {
-    if (error instanceof Defer)
-      return void this.#report('defer', [job], { in: durationText(error.delay) });
-    const isAsked = error instanceof RetryError || error instanceof FinalError;
-    if (!isAsked) this.#unexpected ??= { error };
-    let reason = reasonOf(error);
+    // Without its delay the job would run early, so it waits for an operator.
+    const onRefusal = (refusal: InvalidError) => {
+      const text = `the handler's delay is invalid: ${refusal.message}`;
+      const invalid = new InvalidError(text, { cause: error });
+      this.#unexpected ??= { error: invalid };
+      this.#sendFailure(job, reasonOf(invalid), { final: true });
+    };
+    if (error instanceof Defer) {
+      void this.#report('defer', [job], { in: delayText(error.delay) }, onRefusal);
+    } else if (error instanceof RetryError) {
+      this.#sendFailure(job, reasonOf(error), { retry_in: delayText(error.delay) }, onRefusal);
+    } else {
+      const final = error instanceof FinalError;
+      if (!final) this.#unexpected ??= { error };
+      this.#sendFailure(job, reasonOf(error), { final });
+    }
+  }
+
+  #sendFailure(job: Attempt, reason: string, fields: Fields = {}, onRefusal?: OnRefusal): void {
     if (reason.length > REASON_CHARACTERS_MAX) {
       const half = REASON_CHARACTERS_MAX / 2; // The stack and the causes follow a long message.
       reason = `${reason.slice(0, half)}…${reason.slice(1 - half)}`;
@@ -260,15 +318,15 @@ export class Runner {
     // The round trip replaces halves of surrogate pairs, which are not valid in JSON.
     reason = Buffer.from(reason).toString();
     this.#transport.log(`attempt ${job.attempt} of ${job} has failed: ${reason}`);
-    const retry_in = error instanceof RetryError ? durationText(error.delay) : undefined;
-    void this.#report('fail', [job], { reason, retry_in, final: error instanceof FinalError });
+    void this.#report('fail', [job], { ...fields, reason }, onRefusal);
   }
 
   /** Sends the outcome of jobs until the server has it, or the worker has closed. */
   async #report(
     route: 'complete' | 'fail' | 'defer',
     jobs: Attempt[],
-    fields: { in?: string; retry_in?: string; reason?: string; final?: boolean } = {},
+    fields: Fields = {},
+    onRefusal?: OnRefusal,
   ): Promise<void> {
     if (jobs.length === 0) return;
     this.#reporting += jobs.length;
@@ -282,9 +340,8 @@ export class Runner {
       const { results } = await this.#transport.call<{ results: Settled[] }>(request, timeoutMs);
       if (route === 'complete') this.#checkResults(jobs, results);
     } catch (error) {
-      const hasDelay = (fields.in ?? fields.retry_in) !== undefined;
-      if (hasDelay && error instanceof InvalidError) {
-        this.#fail(jobs[0]!, new Error(`the handler's delay is invalid: ${error.message}`));
+      if (onRefusal && error instanceof InvalidError) {
+        onRefusal(error);
       } else {
         const effect = 'it runs again when its lock has expired';
         this.#transport.log(
@@ -303,20 +360,31 @@ export class Runner {
     }
   }
 
-  /** Gives the running jobs their grace period, and sends the last outcomes. */
-  async finish(): Promise<void> {
+  /** Gives the running jobs their grace period, and then signals them to stop. */
+  async windDown(): Promise<void> {
     void this.#report('complete', this.#completed.splice(0));
-    await this.#until(() => this.#running.size === 0, this.#settings.graceMs);
+    await this.#until(() => this.#hasOnlyStuckJobs(), this.#settings.graceMs);
     for (const job of this.#running.values()) job.stop('interrupted', 'the worker is closing');
-    await this.#until(() => this.#running.size === 0, STOP_MS);
+    await this.#until(() => this.#hasOnlyStuckJobs(), STOP_MS);
+  }
+
+  /** Sends the last outcomes. It throws if a job was stuck, which should end the process at once. */
+  async finish(): Promise<void> {
+    for (const job of this.#stuck) {
+      if (job.stopped !== 'lost') this.#sendFailure(job, `${OVERDUE}, and ignores its signal`);
+      job.stop('lost', 'its attempt has failed');
+      this.#locks.release(job);
+    }
     // Another worker would run a returned job beside its handler, so the renewals go on.
     for (const job of this.#running.values()) {
+      if (job.stopped === 'lost') continue;
       this.#transport.log(`${job} ignores its signal, and stays locked until its handler ends`);
     }
     this.#locks.close();
     await this.#until(() => this.#isReported(), LAST_REPORTS_MS);
     this.#abandoned.set();
     await this.#until(() => this.#isReported());
+    if (this.#stuckError) throw this.#stuckError;
   }
 
   /** Waits until the condition holds, or the time is over. Only one caller waits at a time. */

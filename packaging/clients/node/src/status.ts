@@ -1,4 +1,4 @@
-// Reads a job's status from the server's history.
+// A job's status, as the server states it in the history of its ID.
 
 /** `unknown` means that a part of the history is missing. Later servers may add states. */
 export type JobState =
@@ -29,17 +29,11 @@ export interface JobStatus {
 }
 
 interface TopicHistory {
+  known: boolean;
   fate: JobState;
   summary: string;
-  truncated?: boolean;
-  pending: { due_ms: number }[];
-  events: { type: string; recurring?: boolean }[];
-  queues: { jobs: JobHistory[] }[];
-}
-
-interface JobHistory {
-  state: string;
-  failures: { reason?: string; description?: string }[];
+  next_due_ms?: number;
+  last_failure?: string;
 }
 
 export interface History {
@@ -49,26 +43,12 @@ export interface History {
 }
 
 export function statusOf({ topics: [topic], incomplete, summary }: History): JobStatus | undefined {
-  if (!topic || hasOnlyMisses(topic)) return incomplete ? { state: 'unknown', summary } : undefined;
-  const dueMs = Math.min(...topic.pending.map((run) => run.due_ms));
-  const last = currentJob(topic)?.failures.at(-1);
+  if (!topic || topic.known === false)
+    return incomplete ? { state: 'unknown', summary } : undefined;
   return {
     state: topic.fate,
     summary: topic.summary,
-    due: topic.pending.length > 0 ? new Date(dueMs) : undefined,
-    failure: last?.reason ?? last?.description,
+    due: topic.next_due_ms === undefined ? undefined : new Date(topic.next_due_ms),
+    failure: topic.last_failure,
   };
-}
-
-/** A cancellation leaves an event even if no job has ever had its ID. */
-function hasOnlyMisses({ fate, truncated, events }: TopicHistory): boolean {
-  return fate === 'unknown' && !truncated && events.every(({ type }) => type === 'cancel_missed');
-}
-
-/** Returns the job that the state describes. The history also has earlier jobs with the ID. */
-function currentJob({ fate, events, queues }: TopicHistory): JobHistory | undefined {
-  const jobs = queues.flatMap((queue) => queue.jobs);
-  const latest = events.findLast(({ type }) => type === 'accepted' || type === 'delivered');
-  const isUndelivered = latest?.type === 'accepted' && !latest.recurring;
-  return jobs.findLast(({ state }) => state === fate) ?? (isUndelivered ? undefined : jobs.at(-1));
 }

@@ -13,7 +13,8 @@ export interface WorkerOptions<T = unknown> {
 export interface Worker {
   /**
    * Resolves when the worker has closed. It rejects if the server refuses the worker, as for a wrong
-   * password. Node.js ends the process with that error, unless the application handles it.
+   * password, or with a StuckError. Node.js ends the process with that error, unless the application
+   * handles it.
    */
   readonly done: Promise<void>;
   /**
@@ -35,6 +36,22 @@ function runnersOf(transport: Transport, handlings: readonly Handling[], options
   return groups.map((group) => new Runner(transport, group, { graceMs, around }));
 }
 
+/** Is Promise.all, but rejects only when all have ended. */
+async function allOf(promises: Promise<void>[]): Promise<void> {
+  await Promise.allSettled(promises);
+  await Promise.all(promises);
+}
+
+/** Winds each runner down when its poll has ended. */
+async function shutDown(runners: Runner[], polls: Promise<void>[]): Promise<void> {
+  try {
+    await allOf(runners.map((runner, i) => polls[i]!.finally(() => runner.windDown())));
+  } finally {
+    // A stuck job fails only now, so that its process ends before its retry begins.
+    await allOf(runners.map((runner) => runner.finish()));
+  }
+}
+
 export function work(
   transport: Transport,
   handlings: readonly Handling[],
@@ -42,14 +59,9 @@ export function work(
 ): Worker {
   const runners = runnersOf(transport, handlings, options);
   const closeAll = () => runners.forEach((runner) => runner.close());
-  // A group that the server refuses ends the others too.
-  const ends = runners.map((runner) =>
-    runner
-      .pollUntilClosed()
-      .finally(closeAll)
-      .finally(() => runner.finish()),
-  );
-  const done = Promise.allSettled(ends).then(async () => void (await Promise.all(ends)));
+  // A group that is refused or stuck ends the others too.
+  const polls = runners.map((runner) => runner.pollUntilClosed().finally(closeAll));
+  const done = shutDown(runners, polls);
   return { done, close: () => (closeAll(), done) };
 }
 
@@ -69,6 +81,6 @@ export async function drain(
     }
     return count;
   } finally {
-    await Promise.all(runners.map((runner) => runner.finish()));
+    await allOf(runners.map((runner) => runner.finish()));
   }
 }

@@ -7,12 +7,12 @@ import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
 
-import { AuthError, Client, ConfigError, InvalidError } from 'chronosdb';
+import { AuthError, Client, ConfigError, InvalidError, StuckError } from 'chronosdb';
 
 /**
  * @typedef {object} Call
  * @property {string} route
- * @property {{records?: {value: string}[], receipts?: string[], complete?: string[], max?: number, in?: string}} body
+ * @property {{records?: {value: string}[], receipts?: string[], complete?: string[], max?: number, in?: string, reason?: string}} body
  * @property {import('node:http').IncomingMessage} request
  * @property {(body: object, status?: number, headers?: Record<string, string>) => void} respond
  */
@@ -41,11 +41,11 @@ async function imitate(t, options = {}) {
   t.after(() => server.close().closeAllConnections());
   const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
   const client = new Client(`http://127.0.0.1:${port}`, { logger: { warn() {} }, ...options });
-  /** @param {string} route */
+  /** @param {string} [route] */
   async function next(route) {
     while (calls.length === 0) await once(arrivals, 'call');
     const [call] = calls.splice(0, 1);
-    assert.equal(call.route, route);
+    assert.equal(call.route, route ?? call.route);
     return call;
   }
   return { url: `http://127.0.0.1:${port}`, client, queue: client.queue('mails'), next };
@@ -263,6 +263,74 @@ test('a job does not start beside its earlier attempt', async (t) => {
   passed.respond(DONE);
   events.emit('end');
   await closed;
+});
+
+test('a process runs one suspect at a time, beside ordinary jobs', async (t) => {
+  const [one, other] = [await imitate(t), await imitate(t)];
+  /** @param {string[]} ids */
+  const suspects = (...ids) => {
+    const { lock_ms, jobs } = polled(...ids);
+    return { lock_ms, jobs: jobs.map((job) => ({ ...job, suspect: job.id !== 'plain' })) };
+  };
+  const events = new EventEmitter();
+  /** @type {unknown[]} */
+  const started = [];
+  /** @param {import('chronosdb').Job} job */
+  const handle = (job) => {
+    started.push(job.id);
+    events.emit('start');
+    return once(events, 'end');
+  };
+  const drained = one.queue.drain(handle);
+  (await one.next('receive')).respond(suspects('a'));
+  await once(events, 'start');
+  const worker = other.queue.work(handle, { concurrency: 2 });
+  (await other.next('receive')).respond(suspects('b', 'plain'));
+  const passed = await other.next('defer');
+  assert.deepEqual(passed.body, { in: '5s', receipts: ['b'] });
+  assert.deepEqual(started, ['a', 'plain']);
+  const closed = worker.close();
+  passed.respond(DONE);
+  events.emit('end');
+  for (const { next } of [one, other]) (await next('complete')).respond(DONE);
+  await closed;
+  (await one.next('receive')).respond(suspects('b'));
+  await once(events, 'start');
+  events.emit('end');
+  (await one.next('complete')).respond(DONE);
+  (await one.next('receive')).respond(polled());
+  assert.equal(await drained, 2);
+});
+
+test('a stuck job ends the worker, and fails only after the jobs of all groups', async (t) => {
+  const events = new EventEmitter();
+  const { client, next } = await imitate(t, {
+    logger: { warn: (line) => events.emit('log', line) },
+  });
+  /** @param {import('chronosdb').Job} job */
+  async function handle({ id, signal }) {
+    signal.addEventListener('abort', () => events.emit('signal'));
+    await once(events, String(id));
+  }
+  const queues = ['a', 'b'].map((name) => client.queue('mails', { group: name }).handle(handle));
+  const ended = assert.rejects(client.work(queues).done, StuckError);
+  const [first, second] = [await next('receive'), await next('receive')];
+  first.respond({ ...polled('deaf'), timeout_ms: 1 });
+  second.respond(polled('good'));
+  await once(events, 'signal');
+  const later = performance.now() + 10_000;
+  t.mock.method(performance, 'now', () => later);
+  assert.match(String(await once(events, 'log')), /job deaf of mails still runs 10 s after/);
+  for (const _ of queues) (await next('extend')).respond(DONE);
+  events.emit('good');
+  const reports = [await next(), await next()];
+  const [completion, failure] = reports.sort((a, b) => a.route.localeCompare(b.route));
+  assert.deepEqual([completion.route, failure.route], ['complete', 'fail']);
+  completion.respond(DONE);
+  assert.deepEqual(failure.body.receipts, ['deaf']);
+  assert.match(String(failure.body.reason), /^time limit/);
+  failure.respond(DONE);
+  await ended;
 });
 
 test('a group that the server refuses ends the whole worker', async (t) => {

@@ -197,6 +197,48 @@ test('a repeated cancellation with a key spares the newer job', async () => {
   assert.deepEqual(await drained(queue), ['yearly']);
 });
 
+test('a cancellation ends a chain, but not one that begins after it', async () => {
+  const { queue } = await open('dunning');
+  const events = new EventEmitter();
+  await queue.add(1, { id: 'a' });
+  /** @type {boolean[]} */
+  const dropped = [];
+  const first = queue.drain(async () => {
+    await new Promise((resolve) => events.emit('running', resolve));
+    const successors = ['a', 'b'].map((id) => ({ data: `${id} 2`, id, delay: '1m' }));
+    for (const added of await queue.addMany(successors)) dropped.push(added.cancelled);
+  });
+  const [resume] = await once(events, 'running');
+  await queue.cancel('a');
+  resume();
+  await first;
+  assert.deepEqual(dropped, [true, false]);
+  await chronos.advance('1m');
+  assert.deepEqual(await drained(queue), ['b 2']);
+
+  await queue.add(1, { id: 'a' });
+  /** @type {unknown[]} */
+  const steps = [];
+  await queue.drain(async ({ data }) => {
+    if (steps.push(data) === 2) await queue.cancel('a');
+    if (steps.length < 3) await queue.add(steps.length + 1, { id: 'a' });
+  });
+  assert.deepEqual(steps, [1, 2, 3]);
+});
+
+test('an attempt fails at its time limit, whatever its handler then returns', async () => {
+  const { queue } = await open('limited', { timeout: 1000 });
+  await queue.add(1, { id: 'a' });
+  await assert.rejects(
+    queue.drain((job) => once(job.signal, 'abort')),
+    /job a of limited has failed: time limit/,
+  );
+  const status = await queue.get('a');
+  assert.equal(status?.state, 'retrying');
+  assert.match(String(status?.failure), /^time limit/);
+  await queue.declare({ timeout: 'forever' });
+});
+
 test('a job is completed only if its handler has run to its end', async () => {
   const { queue } = await open('ends');
   async function* generator() {}
@@ -408,8 +450,8 @@ test('a failure keeps its cause, and fails only its own job', async () => {
   /** @param {import('chronosdb').Job} job */
   function sendMail({ data }) {
     if (data === 'error') throw new Error('outer \ud800', { cause: new Error('inner') });
-    if (data === 'defer') throw new Defer('30d');
-    if (data === 'retry') throw new RetryError('later', '5h');
+    if (data === 'defer') throw new Defer('30 months');
+    if (data === 'retry') throw new RetryError('later', '60d');
   }
   await assert.rejects(queue.drain(sendMail), /outer/);
   await assert.rejects(queue.drain(sendMail), /delay is invalid/);
@@ -419,12 +461,12 @@ test('a failure keeps its cause, and fails only its own job', async () => {
     .sort();
   assert.equal(failures.length, 4);
   assert.match(failures[0], /^dead FinalError: .*not JSON/);
-  assert.match(failures[1], /^retrying Error: outer.*at .*sendMail.*inner/s);
-  assert.match(failures[2], /^retrying Error: the handler's delay is invalid/);
+  assert.match(failures[1], /^dead InvalidError: the handler's delay is invalid.*30 months/);
+  assert.match(failures[2], /^retrying Error: outer.*at .*sendMail.*inner/s);
   assert.equal(log.length, 4);
-  await chronos.advance('2h');
-  assert.deepEqual(await drained(queue), ['error', 'defer']);
-  await chronos.advance('3h');
+  await chronos.advance('59d');
+  assert.deepEqual(await drained(queue), ['error']);
+  await chronos.advance('1d');
   assert.deepEqual(await drained(queue), ['retry']);
 });
 
