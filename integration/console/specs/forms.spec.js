@@ -195,6 +195,19 @@ test('all settings of a queue can be edited', async ({ page, shared }) => {
     await expect(ui.fact(page, 'Attempts')).toHaveText('4');
   });
 
+  await test.step('the time limit', async () => {
+    await expect(ui.fact(page, 'Time limit')).toHaveText('12 h for each attempt');
+    for (const [text, shown] of Object.entries({
+      forever: 'None',
+      '2m': '2 min for each attempt',
+    })) {
+      await ui.button(page, 'Edit retry policy').click();
+      await ui.confirm(page, 'Save', { 'Time limit': text });
+      await expect(ui.fact(page, 'Time limit')).toHaveText(shown);
+    }
+    expect(await policy()).toMatchObject({ timeout_ms: 2 * minute, attempts: 4 });
+  });
+
   await test.step('the switches', async () => {
     await ui.button(page, 'Edit limits').click();
     await ui.confirm(page, 'Save', {

@@ -155,6 +155,9 @@ function retryCard(group, { sources = [] }) {
         retry.backoff_ms * retry.backoff_jitter > 0 &&
         `A wait is up to ${Math.round(100 * retry.backoff_jitter)} % longer`,
       Lock: `${duration(retry.lock_ms)}, unless the worker extends it`,
+      'Time limit': retry.timeout_ms
+        ? `${duration(retry.timeout_ms)} for each attempt`
+        : ui.muted('None'),
     }),
   );
   const none =

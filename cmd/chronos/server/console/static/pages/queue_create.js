@@ -12,6 +12,12 @@ import { button, columns } from '../lib/widgets.js';
 const whole = { type: 'number', min: 1 };
 const noLimit = { placeholder: 'No limit' };
 
+/** @param {import('../lib/dom.js').Props} props */
+export function timeLimitField(props) {
+  const hint = 'For each attempt, or forever.';
+  return durationField('Time limit', 'timeout', props, { hint, words: ['forever'] });
+}
+
 function fields() {
   return [
     field(
@@ -23,6 +29,7 @@ function fields() {
       field('Attempts', input('attempts', { ...whole, placeholder: '10' })),
       durationField('Wait before the first retry', 'backoff', { placeholder: '1s' }),
       durationField('Lock', 'lock', { placeholder: "The server's default" }),
+      timeLimitField({ placeholder: '12h' }),
       field('Partitions', input('partitions', { ...whole, placeholder: '6; 1 if by key' })),
       field('Rate', input('rate', { placeholder: 'No limit, or such as 100/s' })),
       field('Jobs at once', input('concurrency', { ...whole, ...noLimit })),

@@ -10,6 +10,7 @@ import { FieldError } from '../lib/submit.js';
 import { printable } from '../lib/text.js';
 import { dateTime, now } from '../lib/time.js';
 import { button, columns } from '../lib/widgets.js';
+import { timeLimitField } from './queue_create.js';
 import { jobCount } from './queues.js';
 
 /** @typedef {import('../lib/text.js').Data} Data */
@@ -164,6 +165,9 @@ async function editRetries(group) {
       durationField('Longest wait', 'backoff_max', span(retry.backoff_max_ms)),
       field('Jitter', jitter, '0.2 adds up to 20 % to a wait.'),
       durationField('Lock', 'lock', span(retry.lock_ms), { hint: 'A worker can extend it.' }),
+      timeLimitField(
+        retry.timeout_ms ? span(retry.timeout_ms) : { value: 'forever', required: true },
+      ),
     ),
     confirm: 'Save',
     run: ({ changes }) => save(group, changes, topic),
