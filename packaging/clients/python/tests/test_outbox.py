@@ -48,6 +48,9 @@ def test_a_row_has_the_record_of_the_request() -> None:
         ({"delay": timedelta.max}, "over 30 years"),
         ({"jitter": timedelta(seconds=-1)}, "from 0"),
         ({"delay": "1h", "at": datetime.now(UTC)}, "both delay and at"),
+        ({"id": "a", "cron": "0 9 * * *", "every": "1h"}, "both cron and every"),
+        ({"id": "a", "every": "1h", "count": 0}, "from 1"),
+        ({"id": "a", "every": "1h", "overlap": "x"}, "allow, wait or skip"),
         ({"at": "tomorrow"}, "give a datetime"),
     ],
 )

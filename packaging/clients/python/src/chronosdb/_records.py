@@ -62,6 +62,8 @@ class QueueSettings(TypedDict, total=False):
     timeout: Duration
     """Limits an attempt, in real time. The default is 12 hours, and "forever" means no limit."""
     dead_letter_retention: Duration
+    replace_jobs: bool
+    """Deprecated: a job always replaces the earlier ones with its ID, and False is refused."""
     unique: bool
     ordered: bool
     fair: bool
@@ -234,13 +236,18 @@ def _header_list(headers: object) -> list[Json]:
 def _check_unattended(options: Mapping[str, object]) -> None:
     """The server sees a row of the outbox only after the commit, when no caller can be told."""
     given = {name: value for name, value in options.items() if value is not None}
-    if {"delay", "at"} <= given.keys():
-        raise InvalidError("a job has both delay and at; give one of them")
+    for one, other in (("delay", "at"), ("cron", "every")):
+        if one in given and other in given:
+            raise InvalidError(f"a job has both {one} and {other}; give one of them")
     for name, value in given.items():
         if name in _DURATIONS:
             check_plain_duration(name, value)
         elif name in ("at", "deadline", "start", "until") and not isinstance(value, datetime):
             raise InvalidError(f"{name} is {value!r}; give a datetime with a time zone")
+        elif name == "count" and not (isinstance(value, int) and value > 0):
+            raise InvalidError(f"count is {value!r}; give a whole number from 1")
+        elif name == "overlap" and value not in ("allow", "wait", "skip"):
+            raise InvalidError(f"overlap is {value!r}; give allow, wait or skip")
 
 
 def queue_fields(settings: QueueSettings) -> Json:
