@@ -95,7 +95,8 @@ func TestAWorkerWithALeaseRenewsItsOwnLocks(t *testing.T) {
 		m.fetch(1, "")
 		w.parts[0].deliver(keyed("-")...)
 		r := m.do(request{limits: exactly(1)})
-		if m.want(r, "0-0:1"); !r.lease.IsQueue || r.lease.TimeLimit != time.Hour {
+		m.want(r, "0-0:1")
+		if !r.lease.IsQueue || r.lease.TimeLimit != time.Hour {
 			t.Errorf("the status is %+v", r.lease)
 		}
 		w.advance(31 * time.Second)

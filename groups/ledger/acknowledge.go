@@ -30,8 +30,8 @@ type Ack struct {
 	Failure     *Failure // nil unless the member has explained its releases and rejections
 }
 
-// FailureBytesMax limits Failure.Reason. RetryAfterMax limits Failure.RetryAfter, and is the default
-// limit of a scheduled record's delay.
+// FailureBytesMax limits Failure.Reason. RetryAfterMax limits Failure.RetryAfter, and is the
+// default limit of a scheduled record's delay.
 const FailureBytesMax, RetryAfterMax = 2048, 3650 * 24 * time.Hour
 
 // Failure is a member's explanation of a failed attempt. Kafka's protocol has no field for it, so

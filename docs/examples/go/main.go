@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"log"
 	"os"
 	"time"
 
@@ -12,22 +11,24 @@ import (
 )
 
 func main() {
-	ctx, broker := context.Background(), cmp.Or(os.Getenv("CHRONOS_BOOTSTRAP"), "127.0.0.1:9092")
+	fmt.Fprintln(os.Stderr, serve(context.Background()))
+	os.Exit(1)
+}
+
+func serve(ctx context.Context) error {
+	broker, id := cmp.Or(os.Getenv("CHRONOS_BOOTSTRAP"), "127.0.0.1:9092"), []byte("invoice-7")
 	client, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.DefaultProduceTopic("mails"),
 		kgo.ShareGroup("mails"), kgo.ConsumeTopics("mails"), kgo.ShareMaxRecords(1),
 		kgo.ConnIdleTimeout(15*time.Minute)) // A connection that closes gives its jobs back.
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
 	reminder := &kgo.Record{Value: []byte("ann@example.org"), Headers: []kgo.RecordHeader{
-		{Key: "chronos-schedule-id", Value: []byte("invoice-7")},
-		{Key: "chronos-schedule-delay", Value: []byte("14d")},
+		{Key: "chronos-schedule-id", Value: id}, {Key: "chronos-schedule-delay", Value: []byte("14d")},
 	}}
-	paid := &kgo.Record{Headers: []kgo.RecordHeader{
-		{Key: "chronos-schedule-cancel", Value: []byte("invoice-7")},
-	}}
+	paid := &kgo.Record{Headers: []kgo.RecordHeader{{Key: "chronos-schedule-cancel", Value: id}}}
 	if err := client.ProduceSync(ctx, reminder, paid).FirstErr(); err != nil {
-		log.Fatal(err)
+		return err
 	}
 	for {
 		for job := range client.PollFetches(ctx).RecordsAll() {
