@@ -19,6 +19,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/postgres"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 var kills = flag.Int("outbox.kills", 50, "how many forwarders TestKills kills")
@@ -38,51 +39,52 @@ type application struct {
 	tokens, commits, rollbacks atomic.Int64
 }
 
-func (a *application) run(ctx context.Context) {
+func (a *application) run(ctx context.Context, rng *rand.Rand) {
+	write := func(tx pgx.Tx) error { return a.write(tx, rng) }
 	for ctx.Err() == nil {
 		// A commit is never abandoned, because it could land after the test has read the ledger.
-		switch err := pgx.BeginFunc(context.Background(), a.pool, a.write); {
+		switch err := pgx.BeginFunc(context.Background(), a.pool, write); {
 		case err == nil:
 			a.commits.Add(1)
 		case errors.Is(err, errRollback):
 			a.rollbacks.Add(1)
 		}
-		time.Sleep(rand.N(40 * time.Millisecond))
+		time.Sleep(time.Duration(rng.IntN(40)) * time.Millisecond)
 	}
 }
 
 // write adds its rows before it locks the invoice, so only the trigger can put them in order.
-func (a *application) write(tx pgx.Tx) error {
-	invoice := (int(a.commits.Load())/commitsPerInvoice + rand.N(window)) % invoices
+func (a *application) write(tx pgx.Tx, rng *rand.Rand) error {
+	invoice := (int(a.commits.Load())/commitsPerInvoice + rng.IntN(window)) % invoices
 	var b pgx.Batch
 	var jobs []string
-	for range 1 + rand.N(3) {
+	for range 1 + rng.IntN(3) {
 		token := strconv.FormatInt(a.tokens.Add(1), 10)
 		jobs = append(jobs, token)
-		b.Queue(insertSQL, "jobs", withRandomKey(fmt.Sprintf(`"key":"%d","value":%q`, invoice, token)))
+		b.Queue(insertSQL, "jobs", withRandomKey(rng, fmt.Sprintf(`"key":"%d","value":%q`, invoice, token)))
 	}
 	b.Queue("SAVEPOINT undone")
 	b.Queue(insertSQL, "jobs", fmt.Sprintf(`{"key":"%d","value":"undone"}`, invoice))
 	b.Queue("ROLLBACK TO undone")
 	reminder, fields := "", fmt.Sprintf(`"schedule":{"cancel":"%d"}`, invoice)
-	if rand.N(3) > 0 { // The key varies, so the jobs of an ID go to different partitions.
+	if rng.IntN(3) > 0 { // The key varies, so the jobs of an ID go to different partitions.
 		reminder = jobs[0]
 		fields = fmt.Sprintf(`"key":%q,"value":%[1]q,"schedule":{"id":"%d","in":"1d"}`, reminder, invoice)
 	}
-	b.Queue(insertSQL, "reminders", withRandomKey(fields))
+	b.Queue(insertSQL, "reminders", withRandomKey(rng, fields))
 	b.Queue("SELECT pg_sleep(random() / 100)")
 	b.Queue(`WITH locked AS (UPDATE invoices SET version = version + 1 WHERE id = $1 RETURNING version)
 		INSERT INTO ledger SELECT $1, version, $2, $3 FROM locked`, invoice, jobs, reminder)
-	if err := tx.SendBatch(context.Background(), &b).Close(); err != nil || rand.N(5) > 0 {
+	if err := tx.SendBatch(context.Background(), &b).Close(); err != nil || rng.IntN(5) > 0 {
 		return err
 	}
 	return errRollback
 }
 
 // withRandomKey gives half of the records an idempotency key, as a library does.
-func withRandomKey(fields string) string {
-	if rand.N(2) == 0 {
-		fields += fmt.Sprintf(`,"idempotency_key":"%x"`, rand.Uint64())
+func withRandomKey(rng *rand.Rand, fields string) string {
+	if rng.IntN(2) == 0 {
+		fields += fmt.Sprintf(`,"idempotency_key":"%x"`, rng.Uint64())
 	}
 	return "{" + fields + "}"
 }
@@ -105,10 +107,11 @@ func TestKills(t *testing.T) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel()
-	for range writers {
-		all.Go(func() { app.run(ctx) })
+	seed := seeds.New(t)
+	for i := range uint64(writers) {
+		all.Go(func() { app.run(ctx, rand.New(rand.NewPCG(seed, i))) })
 	}
-	forwarders := s.killInTurns(cluster)
+	forwarders := s.killInTurns(cluster, rand.New(rand.NewPCG(seed, writers)))
 	cancel()
 	all.Wait()
 	s.admin.Reset()
@@ -134,7 +137,7 @@ func TestKills(t *testing.T) {
 
 // killInTurns kills two forwarders in turns. Between those kills come PostgreSQL, each broker, and all
 // brokers at once. It returns the forwarders that run at its end, with everything else.
-func (s *shop) killInTurns(cluster *harness.Cluster) []*forwarder {
+func (s *shop) killInTurns(cluster *harness.Cluster, rng *rand.Rand) []*forwarder {
 	forwarders := []*forwarder{s.spawn(), s.spawn()}
 	repeated := 0.0
 	kill := func(brokers ...*harness.Server) {
@@ -158,7 +161,7 @@ func (s *shop) killInTurns(cluster *harness.Cluster) []*forwarder {
 		}
 		f := forwarders[i%2]
 		f.awaitLog("forwarding the rows")
-		time.Sleep(100*time.Millisecond + rand.N(500*time.Millisecond))
+		time.Sleep(time.Duration(100+rng.IntN(500)) * time.Millisecond)
 		f.Kill()
 		if f.ExitCode() != -1 {
 			s.Fatalf("a forwarder has exited by itself:\n%s", f.Logs())
