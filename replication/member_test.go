@@ -166,7 +166,7 @@ func TestDeposedLeaderForgetsTruncatedBatch(t *testing.T) {
 			c := startTrio(t)
 			old := c.leader
 			old.append(old.batch(5, 0, rec{value: "committed"}))
-			old.sendAcked(0, "", cancel) // A leader's first ID needs the metadata quorum.
+			old.idle()
 			c.putIsolated(build(old), func() {}).put(rec{value: "other 1"}, rec{value: "other 2"})
 			c.transferTo(old)
 			ack := old.append(build(old))
@@ -202,7 +202,7 @@ func TestNoSnapshotOfUncommittedBatch(t *testing.T) {
 			c := startTrio(t)
 			old := c.leader
 			old.append(old.batch(5, 0, rec{value: "committed"}))
-			old.sendAcked(0, "", cancel) // A leader's first ID needs the metadata quorum.
+			old.idle()
 			c.putIsolated(build(old), func() { c.must(old.CheckpointAll()) }).put(rec{value: "other"})
 			c.catchUp()
 			c.powerCut(old)

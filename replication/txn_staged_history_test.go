@@ -450,7 +450,6 @@ func (h *stagedTxnHistory) offer(p *stagedProducer, b *stagedBatch) {
 	case err == nil:
 		b.ack = ack
 	case errors.Is(err, errGate):
-	case errors.Is(err, partition.ErrNotEnoughReplicas): // A new leader waits for the metadata's quorum.
 	case errors.Is(err, partition.ErrMessageIDClaimed):
 		if !p.noTxn && b == p.queue[0] { // Abort, because the ID's owner may be waiting for this producer.
 			p.seq, p.queue = b.raw.BaseSequence(), nil

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
@@ -33,9 +32,6 @@ type Member struct {
 	// rebuild is the incarnation of a member that was rebuilt on the same disk, and otherwise 0. It is
 	// part of the member's directory names.
 	rebuild metadata.DiskIncarnation
-	// leaderships counts the calls of Lead. caughtUpIn was that count before the broker last read the
-	// current metadata.
-	leaderships, caughtUpIn atomic.Int64
 
 	role struct { // held while the partitions change role and while one is added
 		lockorder.Mutex[lockorder.MemberRole]
@@ -265,7 +261,6 @@ func (m *Member) Lead(epoch batch.LeaderEpoch) error {
 	m.role.Lock()
 	defer m.role.Unlock()
 	m.role.leads, m.role.epoch = true, epoch
-	m.leaderships.Add(1)
 	all := m.all()
 	if err := each(all, func(p *partition.Partition) error { return p.Prepare(epoch) }); err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -138,10 +137,6 @@ type remote struct {
 func (b *Broker) Remote(
 	t *metadata.Topic, local metadata.ReplicaGroupID,
 ) partition.RemotePartitions {
-	return b.remoteOf(t, local)
-}
-
-func (b *Broker) remoteOf(t *metadata.Topic, local metadata.ReplicaGroupID) *remote {
 	others := map[metadata.ReplicaGroupID]bool{}
 	for i := range t.Partitions {
 		others[t.Partitions[i].Group] = true
@@ -158,50 +153,11 @@ func (r *remote) Has(index int32) bool {
 // Exists implements partition.RemotePartitions.
 func (r *remote) Exists() bool { return len(r.others) > 0 }
 
-// catchUpTimeout limits how long a lookup waits for the metadata.
-const catchUpTimeout = 2 * time.Second
-
-// current returns r, or its successor if the topic has grown. An added partition accepts IDs once
-// the leaders of all others know of it, but the next leader may not. So each leader reads the
-// current metadata before its first lookup.
-func (r *remote) current(ctx context.Context) (*remote, error) {
-	b, until := r.b, r.b.now()+ticksIn(catchUpTimeout)
-	if m := b.Member(r.local); m != nil && m.caughtUpIn.Load() != m.leaderships.Load() {
-		leadership, err := m.leaderships.Load(), ErrNoMetadataQuorum
-		if !b.View().LacksQuorum(metadata.MetadataGroup) {
-			_, err = b.catchUp(ctx, until)
-		}
-		if err != nil {
-			return nil, errors.New("a new leader cannot read the topic's partitions from the metadata")
-		}
-		m.caughtUpIn.Store(leadership)
-	}
-	known := func(image *metadata.Image) int {
-		if t := image.TopicByID(r.topic.ID); t != nil {
-			return len(t.Partitions)
-		}
-		return 0
-	}
-	want := known(b.store.Image())
-	if want <= len(r.topic.Partitions) {
-		return r, nil
-	}
-	if b.until(ctx, until, func() bool { return known(b.applied.Load()) >= want }) == nil {
-		if t := b.applied.Load().TopicByID(r.topic.ID); t != nil {
-			return b.remoteOf(t, r.local), nil
-		}
-	}
-	return nil, errors.New("this broker is still opening the topic's new partitions")
-}
-
 // Lookup implements partition.RemotePartitions. A Raft group for which the rounds give no result
 // gets an RPC of its own, which may wait, and in which the leader confirms itself.
 func (r *remote) Lookup(
 	ctx context.Context, l *recordid.Lookup,
 ) (all []*recordid.LookupResult, err error) {
-	if r, err = r.current(ctx); err != nil {
-		return nil, err
-	}
 	if l.Declared != nil || l.LockMode == recordid.WaitOnly || !r.Exists() {
 		all = make([]*recordid.LookupResult, len(r.others))
 	} else if all, err = r.lookUpInRounds(ctx, l); err != nil || !slices.Contains(all, nil) {
