@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bufio"
+	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -20,7 +21,7 @@ func (x teams) agree(line string, meanwhile func()) (screen string) {
 	for r := bufio.NewReader(out); ; {
 		text, err := r.ReadString(']')
 		screen += text
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			break
 		}
 		x.must(err)
