@@ -406,8 +406,13 @@ def test_an_interrupted_caller_leaves_its_request_to_another(queue: Queue, proxy
 
     proxy.intercept, client, main = interrupt_first, Client(proxy.url), threading.get_ident()
     other = threading.Thread(target=client.queue(queue.name).add, args=["other"])
-    with pytest.raises(KeyboardInterrupt):
-        client.queue(queue.name).add("interrupted")
+    # A process that a shell has started in the background ignores SIGINT.
+    inherited = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            client.queue(queue.name).add("interrupted")
+    finally:
+        signal.signal(signal.SIGINT, inherited)
     other.join(WAIT)
     assert [job.data for job in drained(queue)] == ["other"]
 
