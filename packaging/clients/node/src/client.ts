@@ -37,8 +37,6 @@ export interface QueueSettings {
   /** The time limit of an attempt, or "forever". The default is 12 hours. */
   timeout?: Duration | undefined;
   deadLetterRetention?: Duration | undefined;
-  /** @deprecated A job always replaces the earlier ones with its ID, and `false` is refused. */
-  replaceJobs?: boolean | undefined;
   /** A job is dropped while another with its ID is unfinished. */
   unique?: boolean | undefined;
   /** Jobs with the same key run in order, one at a time. */
@@ -69,7 +67,6 @@ const SETTINGS: (keyof QueueSettings)[] = [
   'lock',
   'timeout',
   'deadLetterRetention',
-  'replaceJobs',
   'unique',
   'ordered',
   'fair',

@@ -172,7 +172,7 @@ def test_bad_input_is_refused(queue: Queue, data: object, options: Any, advice: 
     assert drained(queue) == []
 
 
-@pytest.mark.parametrize("name", ["atempts", "name", "update", "dry_run"])
+@pytest.mark.parametrize("name", ["atempts", "name", "update", "dry_run", "replace_jobs"])
 def test_declare_lists_its_own_options(queue: Queue, name: str) -> None:
     options: Any = {name: True}
     with pytest.raises(InvalidError, match=f"^unknown option {name}; the options are attempts,"):

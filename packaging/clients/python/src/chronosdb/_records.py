@@ -62,8 +62,6 @@ class QueueSettings(TypedDict, total=False):
     timeout: Duration
     """Limits an attempt, in real time. The default is 12 hours, and "forever" means no limit."""
     dead_letter_retention: Duration
-    replace_jobs: bool
-    """Deprecated: a job always replaces the earlier ones with its ID, and False is refused."""
     unique: bool
     ordered: bool
     fair: bool
