@@ -120,6 +120,9 @@ func (s secured) checkWithout(t *testing.T, user string, missing acl) {
 	if missing.side == "source" {
 		from, to, source, target, topic = to, from, target, source, topic+".in"
 	}
+	if missing.operation == "AlterConfigs" { // A single direction needs append times from its first ID on.
+		source.produce(topic, record("key", "later", "chronos-schedule-delay", "1d", "chronos-schedule-id", "later"))
+	}
 	source.send(topic, "a")
 	r := h.relay(from, to, topic, "--name", user+"chronos-relay")
 	if !missing.isOptional {
