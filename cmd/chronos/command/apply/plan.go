@@ -92,8 +92,8 @@ func (p *plan) addResource(s *resource, dry *queue.Plan, f *file) {
 			remedy = "a topic cannot lose partitions, so write " + c.Value
 		case c.Setting == queue.SettingReplicas:
 			remedy = "write " + c.Value + ", or change them with chronos topic replicas"
-		case dry.Follows && c.Resource != dry.Noun(&dry.Topic):
-			remedy = queue.SharedSettingsAdvice
+		case dry.Follows != "" && c.Resource != dry.Noun(&dry.Topic):
+			remedy = dry.SharedSettingsAdvice()
 		case c.Resource == dry.Noun(&dry.Group):
 			remedy = "a queue needs that value, so change it with chronos queue config --config"
 		}

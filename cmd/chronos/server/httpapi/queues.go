@@ -141,8 +141,8 @@ func createQueue(c *call, a *admin.Client) (any, error) {
 	p := problemf(kindRefused,
 		"existing settings conflict with the queue: %s %.249q has %s=%s, not %s",
 		first.Resource, first.Name, first.Setting, first.Value, first.Wanted)
-	if plan.Follows && first.Resource != plan.Noun(&plan.Topic) {
-		p.Detail += "; " + queue.SharedSettingsAdvice
+	if plan.Follows != "" && first.Resource != plan.Noun(&plan.Topic) {
+		p.Detail += "; " + plan.SharedSettingsAdvice()
 	}
 	p.Conflicts = conflicts
 	return nil, p

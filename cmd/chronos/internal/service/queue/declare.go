@@ -86,8 +86,21 @@ func declare(all []setting, configs map[string]string) []setting {
 }
 
 // SharedSettingsAdvice explains a conflict of a plan that follows another queue.
-const SharedSettingsAdvice = "the queues of a group share their settings, so leave this one out, " +
-	"use another group, or change it for all with chronos queue config"
+func (p *Plan) SharedSettingsAdvice() string {
+	return "the queues of a group share their settings, so leave this one out, use another group, " +
+		"or change it for all in the declaration of " + p.Follows + " or with chronos queue config"
+}
+
+// firstQueue returns the queue that declares the settings of a group with several. Only the name of
+// the dead-letter topic tells which came first. Otherwise the alphabet decides, so that all
+// declarations agree.
+func (s *state) firstQueue(deadLetterPrefix string) string {
+	first, isNamed := strings.CutPrefix(s.deadLetterTopic, deadLetterPrefix)
+	if isNamed && slices.Contains(s.groupTopics, first) {
+		return first
+	}
+	return slices.Min(s.groupTopics)
+}
 
 // isInFile reports whether a topic is the declared queue or one of its siblings.
 func (o *options) isInFile(topic string) bool {

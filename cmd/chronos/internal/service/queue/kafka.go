@@ -68,13 +68,14 @@ func (a admin) look(
 			return s, err
 		}
 	}
-	if o.sharesGroup(&s) { // The dead-letter topic is named after the group's first queue.
+	if o.sharesGroup(&s) {
 		prefix, err := deadLetterPrefix(ctx, id, broker)
 		if err != nil {
 			return s, err
 		}
-		first, isNamed := strings.CutPrefix(s.deadLetterTopic, prefix)
-		s.follows = !isNamed || !o.isInFile(first)
+		if first := s.firstQueue(prefix); !o.isInFile(first) {
+			s.follows = first
+		}
 	}
 	s.deadLetters, err = a.lookAtTopic(ctx, s.deadLetterTopic)
 	return s, err

@@ -58,8 +58,8 @@ type state struct {
 	// groupTopics are the topics in which the group has start offsets.
 	groupTopics []string
 	members     int
-	// follows is set if a declared queue must leave the settings of its group to another queue.
-	follows bool
+	// follows names the queue to which a declared one must leave the settings of its group, if any.
+	follows string
 	// isSubscribed is set if a member subscribes to the queue's topic.
 	isSubscribed bool
 }
@@ -108,8 +108,8 @@ type Plan struct {
 	// SetsOffsets is set if the group gets start offsets at the topic's earliest records.
 	SetsOffsets bool      `json:"sets_start_offsets"`
 	Warnings    []Warning `json:"warnings,omitempty"`
-	// Follows is set if the settings of the group belong to another queue's declaration.
-	Follows bool `json:"-"`
+	// Follows names the other queue whose declaration has the settings of the group, if any.
+	Follows string `json:"-"`
 }
 
 // makePlan decides what to create and what to add. Unless a file asks for a value, it never
@@ -121,11 +121,11 @@ func makePlan(o *options, s *state) Plan {
 	fills := o.declared.isGiven || isBare
 	mayAddToTopic := func(s setting) bool { return s.isHarmless && (fills || !isQueue) }
 	mayAddToGroup := func(one setting) bool { // A group in use may rely on its topic's backoff.
-		return len(s.groupTopics) == 0 || fills && !s.follows &&
+		return len(s.groupTopics) == 0 || fills && s.follows == "" &&
 			(one.isRequired || !s.topic.isSet[one.name])
 	}
 	topic, deadLetters, group := o.wanted(s.deadLetterTopic)
-	if s.follows {
+	if s.follows != "" {
 		yield(deadLetters)
 		yield(group)
 	}
