@@ -3,6 +3,7 @@ package queues
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -13,9 +14,13 @@ type Settings struct {
 	metadata.QueueConfig
 	// RateText and KeyRateText are the rate limits as they were set, or empty if there is no limit.
 	RateText, KeyRateText string
+	// TimeLimit and IsQueue are the results of metadata.Image.TimeLimit.
+	TimeLimit time.Duration
+	IsQueue   bool
 }
 
 func (n *Node) settingsOf(group string) (s Settings) {
+	s.TimeLimit, s.IsQueue = n.o.Replicas.Image().TimeLimit(group)
 	if g := n.o.Replicas.Image().Group(group); g != nil {
 		s.QueueConfig = g.Share.Queue
 		if s.Rate > 0 {

@@ -3,7 +3,10 @@ package server_test
 import (
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 func startForCalls(t *testing.T) *coldServer {
@@ -30,4 +33,35 @@ func TestOnlyTheFirstQueueOfAGroupDeclaresItsSettings(t *testing.T) {
 	}
 	declare("charges", `,"attempts":5`, 200, five)
 	declare("mails", ``, 200, five)
+}
+
+func TestAGroupWithAnotherDeadLetterTopicHasAFirstQueueToo(t *testing.T) {
+	s := startForCalls(t)
+	for group, deadLetters := range map[string]string{"billing": "dlq.billing", "shop": "dlq.gone"} {
+		request := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				{Name: metadata.ConfigDeadLetterTopic, Value: &deadLetters},
+			},
+		}}}
+		_, err := request.RequestWith(s.ctx, s.client())
+		s.check(err)
+		declare := func(name, settings string, status int, want string) {
+			t.Helper()
+			s.call(`POST /v1/queues {"update":true,"group":"`+group+`","name":"`+name+`"`+settings+`}`, status, want)
+		}
+		declare("mails", `,"attempts":4`, 200, deadLetters)
+		declare("charges", `,"attempts":5`, 409, "in the declaration of mails")
+		declare("charges", ``, 200, `"share.delivery.count.limit":"4"`)
+		declare("charges", `,"attempts":5`, 200, `"share.delivery.count.limit":"5"`)
+		declare("mails", `,"attempts":4`, 409, "in the declaration of charges")
+	}
+}
+
+func TestAQueueShowsItsTimeout(t *testing.T) {
+	s := startForCalls(t)
+	for timeout, ms := range map[string]string{"90s": "90000", "forever": "-1"} {
+		s.call(`POST /v1/queues {"update":true,"name":"mails","timeout":"`+timeout+`"}`, 200, "")
+		s.call("GET /v1/queues/mails", 200, `"timeout_ms":`+ms)
+	}
 }

@@ -125,7 +125,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 		limits = "\nlimits: " + d.Limits.String()
 	}
 	err := p.Result(d, "%s: %s, %s, lag %s; %s%s", output.Visible(&group, nil), state,
-		workersText(d), lag, deadLetters, limits+attentionLines(d))
+		workersText(d), lag, deadLetters, limits+attentionLines(d)+timeoutLine(d))
 	if err != nil || p.JSON {
 		return err
 	}
@@ -156,6 +156,16 @@ func workersText(d *httpapi.Share) string {
 		kinds = append(kinds, output.CountOf(int64(d.HTTPWorkers), "HTTP worker"))
 	}
 	return strings.Join(kinds, ", ")
+}
+
+func timeoutLine(d *httpapi.Share) string {
+	switch {
+	case d.TimeoutMs == 0:
+		return ""
+	case d.TimeoutMs < 0:
+		return "\ntimeout: forever"
+	}
+	return "\ntimeout: " + flagvalue.SpanText(time.Duration(d.TimeoutMs)*time.Millisecond)
 }
 
 // attentionLines describes the jobs that may need an operator. Each line follows a line break.

@@ -4195,6 +4195,12 @@ components:
           type: boolean
           description: The group has a dead-letter topic, but the caller may not see its name
         dead_letter_topic: { type: string, description: Absent if none is configured }
+        timeout_ms:
+          type: integer
+          format: int64
+          description: >-
+            How long an attempt may take, or -1 for no limit. Absent if the group is no queue, or if the caller may not
+            read its configs
         http_workers:
           type: integer
           format: int64

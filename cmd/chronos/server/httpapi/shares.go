@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"net/url"
@@ -158,6 +159,9 @@ type Share struct {
 	OldestReadyMs int64 `json:"oldest_ready_ms,omitempty"`
 	// HidesDeadLetterTopic is set if the group has a dead-letter topic that the caller may not see.
 	HidesDeadLetterTopic bool `json:"dead_letter_topic_hidden,omitempty"`
+	// TimeoutMs is the time limit of an attempt, or -1 for none. It is 0 if the group is no queue, or
+	// if the caller may not read its configs.
+	TimeoutMs int64 `json:"timeout_ms,omitempty"`
 
 	// Only a request for details gets these fields.
 	Sources     []ShareSource `json:"sources,omitempty"`
@@ -253,6 +257,9 @@ func describeShare(c *call) (any, error) {
 	if d.DeadLetterTopic != "" && !c.sees(acl.Describe, acl.OfTopic(d.DeadLetterTopic)) &&
 		!c.sees(acl.DescribeConfigs, acl.OfGroup(c.group())) {
 		s.DeadLetterTopic, s.HidesDeadLetterTopic = "", true
+	}
+	if d.Settings.IsQueue && c.sees(acl.DescribeConfigs, acl.OfGroup(c.group())) {
+		s.TimeoutMs = cmp.Or(d.Settings.TimeLimit.Milliseconds(), -1)
 	}
 	for _, m := range d.Members {
 		s.Members = append(s.Members, ShareMember{
