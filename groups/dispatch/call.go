@@ -116,6 +116,7 @@ type Call struct {
 
 	timeLimit          time.Duration // Settings.TimeLimit
 	isQueue            bool          // Settings.IsQueue
+	hasLongDelays      bool          // Settings.HasLongDelays
 	hasSuspect         bool          // Leased.IsSuspect, after Acquire
 	g                  *group
 	session            *session
@@ -197,6 +198,7 @@ func (d *Dispatcher) newCall(r *Request) *Call {
 		Lock: settings.Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
 		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize, isExact: settings.IsExact,
 		isRenewal: r.MayRenew, timeLimit: settings.TimeLimit, isQueue: settings.IsQueue,
+		hasLongDelays: settings.HasLongDelays,
 	}
 	if c.authorize == nil {
 		c.authorize = func(share.Partition) error { return nil }
@@ -248,6 +250,7 @@ func (c *Call) acknowledgeLocked(
 			hasFinished = true
 		}
 	}); err != nil {
+		q.wake() // The acknowledgements of other records may have been applied.
 		g.reconcileLocked(q, at)
 		return changeRef{}, fmt.Errorf("share group %q: %w", g.id, err)
 	}

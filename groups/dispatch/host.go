@@ -143,6 +143,7 @@ type Settings struct {
 	IsPaused       bool // members get no records
 	IsExact        bool // overrides Limits.IsExact
 	IsQueue        bool // the group is a job queue, and so keeps the locks of Kafka workers
+	HasLongDelays  bool // see share.LeaseStatus
 	// DeadLetterTopic receives the dead letters if WritesDeadLetters is set.
 	DeadLetterTopic string
 	// CopiesRecord makes a dead letter include the original record.

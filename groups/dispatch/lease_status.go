@@ -17,7 +17,7 @@ func (c *Call) LeaseStatus() (status share.LeaseStatus) {
 	}
 	s.outlastsConnection = g.d.isStopping()
 	status.IsStopping = s.outlastsConnection
-	status.IsQueue, status.TimeLimit = c.isQueue, c.timeLimit
+	status.IsQueue, status.TimeLimit, status.HasLongDelays = c.isQueue, c.timeLimit, c.hasLongDelays
 	if c.isRenewal {
 		status.Cancelled = c.cancelledLocked()
 	}

@@ -34,6 +34,9 @@ type Ack struct {
 // default limit of a scheduled record's delay.
 const FailureBytesMax, RetryAfterMax = 2048, 3650 * 24 * time.Hour
 
+// RetryAfterShort is the longest Failure.RetryAfter that the brokers of every release honour.
+const RetryAfterShort = 24 * time.Hour
+
 // Failure is a member's explanation of a failed attempt. Kafka's protocol has no field for it, so
 // only the workers of the chronos command send it, as a tagged field.
 type Failure struct {
@@ -80,10 +83,11 @@ func CheckAcks(acks []Ack, mayRenew bool) error {
 	return nil
 }
 
-// Acknowledge applies acknowledgements that have passed CheckAcks, either all or none. It calls
-// observe for each run of finished or renewed records, with the time for which the member has held
-// them and the number that it finished. As in Kafka, it ignores offsets below the first unfinished
-// record, because a retried acknowledgement may already have been applied.
+// Acknowledge applies acknowledgements that have passed CheckAcks, either all or none, with the
+// exception of sparesOthers. It calls observe for each run of finished or renewed records, with the
+// time for which the member has held them and the number that it finished. As in Kafka, it ignores
+// offsets below the first unfinished record, because a retried acknowledgement may already have
+// been applied.
 //
 // isClosing means that the request closes the session and that Abandon follows. A closing client
 // also releases the records that it never started, which come after its last accepted or rejected
@@ -94,16 +98,21 @@ func (l *Ledger) Acknowledge(
 	if invariant.Enabled {
 		defer l.checkInvariants()
 	}
-	start := l.start()
-	for i := range acks {
-		if err := l.checkHeld(h, &acks[i], start, at); errors.Is(err, ErrNotHeld) {
-			l.recordLate(acks, l.next)
-			return err
-		} else if err != nil {
-			return err
-		}
+	refusal := l.checkAllHeld(h, acks, true, at)
+	switch {
+	case refusal == nil:
+		eachAccepted(acks, l.start(), l.CountLate)
+	case !errors.Is(refusal, ErrNotHeld):
+		return refusal
+	case !l.sparesOthers(h, acks, at):
+		eachAccepted(acks, l.next, l.CountLate)
+		return refusal
+	default:
+		// The partition has one error code, which would make the client forget its other jobs too. A
+		// refused renewal is not worth that, but the client must learn of a refused result.
+		refusal = l.checkAllHeld(h, acks, false, at)
+		eachAccepted(acks, l.next, func(first, last batch.Offset) { l.countUnheld(h, first, last) })
 	}
-	l.recordLate(acks, start)
 	unstartedFrom := batch.Offset(never)
 	if isClosing {
 		unstartedFrom = finishedEnd(acks)
@@ -140,7 +149,7 @@ func (l *Ledger) Acknowledge(
 		}
 	}
 	flush()
-	return nil
+	return refusal
 }
 
 // finishedEnd returns the offset after the last accepted or rejected record, or 0.
@@ -155,8 +164,8 @@ func finishedEnd(acks []Ack) (end batch.Offset) {
 	return end
 }
 
-// recordLate counts and reports the acceptances below end, which came too late to have an effect.
-func (l *Ledger) recordLate(acks []Ack, end batch.Offset) {
+// eachAccepted passes the acceptances below end to count.
+func eachAccepted(acks []Ack, end batch.Offset, count func(first, last batch.Offset)) {
 	for _, a := range acks {
 		for i := 0; i < len(a.Types) && a.First+batch.Offset(i) < end; i++ {
 			first := a.First + batch.Offset(i)
@@ -165,7 +174,7 @@ func (l *Ledger) recordLate(acks []Ack, end batch.Offset) {
 				last = min(a.Last, end-1)
 			}
 			if a.Types[i] == Accept {
-				l.CountLate(first, last)
+				count(first, last)
 			}
 		}
 	}
@@ -180,7 +189,34 @@ func (l *Ledger) CountLate(first, last batch.Offset) {
 	l.openReport().Late.add(first, last)
 }
 
-func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset, at Moment) error {
+// countUnheld is CountLate for those records of a range that h does not hold.
+func (l *Ledger) countUnheld(h Owner, first, last batch.Offset) {
+	for rest := l.from(first); len(rest) > 0 && rest[0].offset <= last; rest = rest[1:] {
+		if e := &rest[0]; e.isHeldBy(h) {
+			if first < e.offset {
+				l.CountLate(first, e.offset-1)
+			}
+			first = e.offset + 1
+		}
+	}
+	if first <= last {
+		l.CountLate(first, last)
+	}
+}
+
+func (l *Ledger) checkAllHeld(h Owner, acks []Ack, checksRenewals bool, at Moment) error {
+	start := l.start()
+	for i := range acks {
+		if err := l.checkHeld(h, &acks[i], start, checksRenewals, at); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Ledger) checkHeld(
+	h Owner, a *Ack, start batch.Offset, checksRenewals bool, at Moment,
+) error {
 	if a.Last >= l.next {
 		return fmt.Errorf("%w of offsets %d to %d: no record at or after offset %d has been delivered",
 			ErrInvalidAck, a.First,
@@ -190,6 +226,10 @@ func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset, at Moment) error
 	for rest := l.from(offset); offset <= a.Last; offset++ {
 		isKnown, t := len(rest) > 0 && rest[0].offset == offset, a.TypeOf(offset)
 		switch {
+		case t == Renew && !checksRenewals && len(a.Types) == 1:
+			return nil
+		case t == Renew && !checksRenewals:
+			rest = l.from(offset + 1)
 		case !isKnown && t == Gap && len(a.Types) == 1: // A gap may be huge, so skip to the next entry.
 			if len(rest) == 0 {
 				return nil
@@ -236,6 +276,9 @@ func (l *Ledger) apply(e *entry, t AckType, reason string, mayBeUnstarted bool, 
 		l.record(e, EventRejected, reason, at)
 		l.giveUp(e, share.Rejected, at)
 	case Renew:
+		if l.checkRenewal(e, at) != nil {
+			return false
+		}
 		// Lock deadlines are not stored, but the write makes a deposed leader notice that it is fenced.
 		l.isDirty, e.ending = true, endOrphaned // The worker knows the job, and is within its limit.
 		l.renew(e, at)

@@ -2,7 +2,7 @@ package ledger
 
 import "errors"
 
-// These errors reject a partition's acknowledgements. None of the acknowledgements is applied.
+// These errors reject a partition's acknowledgements. None is applied, but see sparesOthers.
 var (
 	// ErrNotHeld is INVALID_RECORD_STATE: the member does not hold the record's acquisition lock.
 	ErrNotHeld = errors.New("the member does not hold the record")

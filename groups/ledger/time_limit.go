@@ -21,13 +21,35 @@ const reasonTimeLimit = "time limit"
 // checkRenewal refuses to renew a lock after the time limit and its grace, and notes that as the
 // reason for its expiry.
 func (l *Ledger) checkRenewal(e *entry, at Moment) error {
-	limit := l.rules.TimeLimit
-	if limit == 0 || at.Running-e.sentAt < limit+TimeLimitGrace {
+	if !l.isPastGrace(e, at) {
 		return nil
 	}
 	e.ending = endOverdue
 	return fmt.Errorf("%w at offset %d: the attempt has passed the queue's time limit of %v; "+
-		"raise it with chronos queue config --timeout", ErrNotHeld, e.offset, limit)
+		"raise it with chronos queue config --timeout", ErrNotHeld, e.offset, l.rules.TimeLimit)
+}
+
+func (l *Ledger) isPastGrace(e *entry, at Moment) bool {
+	return l.rules.TimeLimit > 0 && at.Running-e.sentAt >= l.rules.TimeLimit+TimeLimitGrace
+}
+
+// sparesOthers reports whether some acknowledgements apply although h has lost another record of
+// the request. A time limit takes single jobs from a Kafka client, which goes on naming them beside
+// its other jobs and repeats nothing. A worker with a lease needs all or none, and then sends each
+// record alone.
+func (l *Ledger) sparesOthers(h Owner, acks []Ack, at Moment) bool {
+	if l.rules.TimeLimit == 0 || !l.rules.CanRenew || h.IsLease() {
+		return false
+	}
+	for i := range acks {
+		a := &acks[i]
+		for rest := l.from(a.First); len(rest) > 0 && rest[0].offset <= a.Last; rest = rest[1:] {
+			if e := &rest[0]; e.isHeldBy(h) && (a.TypeOf(e.offset) != Renew || !l.isPastGrace(e, at)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Keep renews the locks of a member that is alive, but not beyond the time limit.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
@@ -53,7 +54,7 @@ func (b pullBackend) HasPriorities(group string) bool {
 
 // CheckDelay implements pull.Backend.
 func (b pullBackend) CheckDelay(d time.Duration) error {
-	if d <= 24*time.Hour {
+	if d <= ledger.RetryAfterShort {
 		return nil
 	}
 	return b.n.o.Replicas.Image().Require(metadata.FeatureLongJobs)

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	leaseNumber, brakeNumber = 0x434c, 0x434d
-	cancelledNumber          = 0x434e
-	httpWorkersNumber        = 0x434f
-	keepsStateNumber         = 0x4350
-	timeLimitNumber          = 0x4351
-	leaseBytes, lockBytes    = 4, 28
-	stoppingBit              = 1
+	leaseNumber, brakeNumber   = 0x434c, 0x434d
+	cancelledNumber            = 0x434e
+	httpWorkersNumber          = 0x434f
+	keepsStateNumber           = 0x4350
+	timeLimitNumber            = 0x4351
+	leaseBytes, lockBytes      = 4, 28
+	stoppingBit, longDelaysBit = 1, 2
 )
 
 func find(tags *kmsg.Tags, number uint32) (found []byte, ok bool) {
@@ -49,6 +49,9 @@ func SetStatus(tags *kmsg.Tags, s share.LeaseStatus) {
 	if s.IsStopping {
 		value[0] = stoppingBit
 	}
+	if s.HasLongDelays {
+		value[0] |= longDelaysBit
+	}
 	tags.Set(leaseNumber, appendLocks(value, s.Inherited))
 	if len(s.Cancelled) > 0 {
 		tags.Set(cancelledNumber, appendLocks(nil, s.Cancelled))
@@ -75,8 +78,8 @@ func Status(tags *kmsg.Tags) *share.LeaseStatus {
 	}
 	cancelled, _ := find(tags, cancelledNumber)
 	s := &share.LeaseStatus{
-		IsStopping: value[0]&stoppingBit != 0,
-		Inherited:  readLocks(value[1:]), Cancelled: readLocks(cancelled),
+		IsStopping: value[0]&stoppingBit != 0, HasLongDelays: value[0]&longDelaysBit != 0,
+		Inherited: readLocks(value[1:]), Cancelled: readLocks(cancelled),
 	}
 	if ms, _ := find(tags, timeLimitNumber); len(ms) >= 8 {
 		s.IsQueue, s.TimeLimit = true, time.Duration(binary.BigEndian.Uint64(ms))*time.Millisecond

@@ -16,6 +16,7 @@ func TestEncoding(t *testing.T) {
 	var request, response, heartbeat kmsg.Tags
 	status := share.LeaseStatus{
 		IsStopping: true, Inherited: []share.Lock{{Partition: share.Partition{Topic: [16]byte{9}, Index: 2}, Offset: 258}},
+		HasLongDelays: true,
 	}
 	SetLease(&request, ledger.NewLease(7))
 	SetStatus(&response, status)
@@ -23,7 +24,7 @@ func TestEncoding(t *testing.T) {
 	zeros := func(n int) string { return strings.Repeat("\x00", n) }
 	for tags, want := range map[*kmsg.Tags]string{
 		&request:   "\xcc\x86\x01\x04\x80\x00\x00\x07",
-		&response:  "\xcc\x86\x01\x1d\x01\x09" + zeros(18) + "\x02" + zeros(6) + "\x01\x02",
+		&response:  "\xcc\x86\x01\x1d\x03\x09" + zeros(18) + "\x02" + zeros(6) + "\x01\x02",
 		&heartbeat: "\xcd\x86\x01\x00",
 	} {
 		if got := string(tags.AppendEach(nil)); got != want {
