@@ -19,7 +19,6 @@ func work(ctx context.Context, addr string, send func(to []byte) error) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ShareGroup("mails"), kgo.ConsumeTopics("mails"),
 		kgo.ShareMaxRecords(10), kgo.ShareMaxRecordsStrict(), // leave the other jobs to other workers
 		kgo.FetchMaxWait(200*time.Millisecond), // this mode asks the brokers in turn
-		kgo.ConnIdleTimeout(10*time.Minute),    // a connection that closes gives its jobs back
 	)
 	if err != nil {
 		return err

@@ -11,7 +11,8 @@ import (
 // This file renews the locks of a job queue's Kafka workers, most of which cannot do that while a
 // job runs. A connection alone does not show that a worker lives: it outlasts a frozen process, a
 // lost machine, and a client that has left the group. Each renewal therefore needs the word of the
-// coordinator, which gets the heartbeats.
+// coordinator, which gets the heartbeats. Nor does a closed connection show that a worker has died,
+// because clients close idle ones. See endUnlessBusyLocked.
 
 // A lock survives several failed exchanges. keepPauseMax bounds how long a shorter lock duration
 // can go unnoticed.
@@ -56,9 +57,11 @@ func (g *group) findHolders(heldFor time.Duration) {
 	}
 }
 
-// keepLocked renews the locks of a session whose member the coordinator has just confirmed.
-func (g *group) keepLocked(s *session, at ledger.Moment) {
-	if s.isEnded || len(s.connections) == 0 {
+// keepLocked applies the coordinator's word on whether the worker of a session is a member.
+func (g *group) keepLocked(s *session, isMember bool, at ledger.Moment) {
+	s.hasLeft = !isMember
+	if s.hasLeft {
+		g.endUnlessBusyLocked(s)
 		return
 	}
 	for _, p := range s.order {
@@ -97,6 +100,10 @@ func (h Holder) HasKeptLocks() bool {
 	}
 	h.g.mu.Lock()
 	defer h.g.unlock()
-	p := h.s.oldest()
-	return p != nil && p.queue.settings.keepsLocks(h.s)
+	return h.s.hasKeptLocks()
+}
+
+func (s *session) hasKeptLocks() bool {
+	p := s.oldest()
+	return p != nil && p.queue.settings.keepsLocks(s)
 }

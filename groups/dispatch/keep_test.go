@@ -186,3 +186,84 @@ func TestALongDelayOutlastsItsLeader(t *testing.T) {
 		})
 	}
 }
+
+// overdueNeighbour returns a member whose job 0 is past its grace, but still locked, and whose jobs 1 and 2 are new.
+func (w *harness) overdueNeighbour() *member {
+	m := w.holdingMember()
+	for range 3 {
+		w.advance(23 * time.Second)
+		m.ack(ledger.Renew, 0, 0)
+	}
+	w.advance(2 * time.Second)
+	w.parts[0].deliver(keyed("--")...)
+	m.fetch(2, "1-2:1")
+	return m
+}
+
+func TestAnOverdueJobDoesNotFailTheOthersOfItsRequest(t *testing.T) {
+	for name, c := range map[string]struct {
+		overdue ledger.AckType
+		wait    time.Duration
+		want    error
+	}{
+		"a renewal past the grace": {ledger.Renew, 0, nil},
+		"a renewal of a lost lock": {ledger.Renew, 29 * time.Second, nil},
+		"an accept of a lost lock": {ledger.Accept, 29 * time.Second, ledger.ErrNotHeld},
+		"a release of a lost lock": {ledger.Release, 29 * time.Second, ledger.ErrNotHeld},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHarness(t, jobQueue(10*time.Second), func(w *harness) {
+				m := w.overdueNeighbour()
+				w.advance(c.wait)
+				types := []ledger.AckType{c.overdue, ledger.Accept, ledger.Renew}
+				if r := m.do(request{acks: [2][]ledger.Ack{{{Last: 2, Types: types}}}}); !errors.Is(r.ackErrs[0], c.want) {
+					t.Errorf("the request gives %v, want %v", r.ackErrs[0], c.want)
+				}
+				w.advance(29 * time.Second)
+				m.ack(ledger.Accept, 2, 2)
+				w.wantJob(ledger.JobReady, "time limit")
+				if accepted := w.progress(w.parts[0]).Totals.Accepted; accepted != 2 {
+					t.Errorf("%d jobs are accepted, want 2", accepted)
+				}
+			})
+		})
+	}
+}
+
+func TestAClosedConnectionAndItsLocks(t *testing.T) {
+	for name, c := range map[string]struct {
+		silence time.Duration
+		then    func(w *harness, m *member)
+	}{
+		"a member finishes its job": {time.Minute, func(w *harness, m *member) {
+			w.advance(50 * time.Minute)
+			m.ack(ledger.Accept, 0, 0)
+			m.hangUp()
+		}},
+		"a member hangs": {time.Minute, func(w *harness, _ *member) {
+			w.advance(time.Hour)
+			w.wantJob(ledger.JobReady, "time limit")
+		}},
+		"the worker has died": {time.Minute, func(w *harness, _ *member) {
+			w.heartbeat(share.LeaveEpoch)
+			w.advance(6 * time.Second)
+			w.wantJob(ledger.JobReady, "")
+		}},
+		"it was not idle": {time.Second, func(w *harness, _ *member) { w.wantJob(ledger.JobReady, "") }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHarness(t, jobQueue(time.Hour), func(w *harness) {
+				m := w.holdingMember()
+				w.advance(c.silence)
+				epoch := m.epoch
+				m.disconnect()
+				m.epoch = epoch
+				c.then(w, m)
+				w.advance(time.Second)
+				if n := w.nodes[0].d.Metrics().Sessions; n != 0 {
+					t.Errorf("%d sessions are left", n)
+				}
+			})
+		})
+	}
+}

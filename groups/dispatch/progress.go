@@ -103,21 +103,29 @@ func (s *session) renew(heldFor time.Duration, at ledger.Moment) (hasRenewed boo
 }
 
 // endUnlessBusyLocked ends a session that has no connections left. It makes an exception if the
-// client has probably closed an idle connection while it processes another broker's records. Such a
-// session lasts as long as the other broker keeps reporting progress.
+// client may have closed an idle connection while it works. Such a session lasts as long as this
+// broker renews its locks, or another broker keeps reporting progress.
 func (g *group) endUnlessBusyLocked(s *session) {
 	switch now := g.d.now().Running; {
 	case s.isEnded || len(s.connections) > 0:
-	case now >= s.busyUntil || now-s.lastRequestAt < idleConnection:
+	case now-s.lastRequestAt < idleConnection:
 		g.endLocked(s, false)
+	case s.hasKeptLocks() && !s.hasLeft:
+		g.lingerLocked(s, keepPauseMax)
+	case now < s.busyUntil:
+		g.lingerLocked(s, s.busyUntil-now)
 	default:
-		s.stopLingering()
-		s.lingering = g.d.o.Clock.AfterFunc(s.busyUntil-now, func() {
-			g.mu.Lock()
-			defer g.unlock()
-			g.endUnlessBusyLocked(s)
-		})
+		g.endLocked(s, false)
 	}
+}
+
+func (g *group) lingerLocked(s *session, d time.Duration) {
+	s.stopLingering()
+	s.lingering = g.d.o.Clock.AfterFunc(d, func() {
+		g.mu.Lock()
+		defer g.unlock()
+		g.endUnlessBusyLocked(s)
+	})
 }
 
 func (s *session) stopLingering() {

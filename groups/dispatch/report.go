@@ -22,8 +22,8 @@ const reportEvery, fullEvery = time.Second, time.Minute
 
 // LateRemedy says how to keep jobs from outlasting their locks.
 const LateRemedy = "give the group a --timeout above its longest job with chronos queue config; " +
-	"an HTTP worker must also extend its locks, and a Kafka client must stay connected and in " +
-	"the group (Java and librdkafka: raise max.poll.interval.ms)"
+	"an HTTP worker must also extend its locks, and a Kafka client must stay in the group " +
+	"(Java and librdkafka: raise max.poll.interval.ms)"
 
 // reportLocked logs the queue's pending warnings, or sets its timer if they are rate-limited.
 func (g *group) reportLocked(q *queue, at ledger.Moment) {

@@ -57,6 +57,8 @@ type session struct {
 	// outlastsConnection means that the member has been told LeaseStatus.IsStopping, and goes on with
 	// its jobs if the connection breaks.
 	outlastsConnection bool
+	// hasLeft means that the coordinator did not know the member when it was last asked.
+	hasLeft bool
 
 	lastRequestAt time.Duration
 	renewedAt     time.Duration // when an acknowledgement at this broker last renewed locks

@@ -213,8 +213,8 @@ func (g *group) handleResponse(
 		g.handleVerdictLocked(q, x.Changes[i].Serial, verdict, at)
 	}
 	for i, s := range x.holders {
-		if hasResponse && i < len(response.AreMembers) && response.AreMembers[i] {
-			g.keepLocked(s, at)
+		if hasResponse && i < len(response.AreMembers) {
+			g.keepLocked(s, response.AreMembers[i], at)
 		}
 	}
 	if x.Flow != nil {

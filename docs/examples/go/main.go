@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -18,8 +17,7 @@ func main() {
 func serve(ctx context.Context) error {
 	broker, id := cmp.Or(os.Getenv("CHRONOS_BOOTSTRAP"), "127.0.0.1:9092"), []byte("invoice-7")
 	client, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.DefaultProduceTopic("mails"),
-		kgo.ShareGroup("mails"), kgo.ConsumeTopics("mails"), kgo.ShareMaxRecords(1),
-		kgo.ConnIdleTimeout(15*time.Minute)) // A connection that closes gives its jobs back.
+		kgo.ShareGroup("mails"), kgo.ConsumeTopics("mails"), kgo.ShareMaxRecords(1))
 	if err != nil {
 		return err
 	}
