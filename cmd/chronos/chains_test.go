@@ -75,6 +75,31 @@ func TestACancellationEndsAChain(t *testing.T) {
 	}
 }
 
+// The team has the manual's ACLs for the queue q, and none for Foreign. It is anonymous, so a refusal is a 401.
+func TestAChainUnderACLs(t *testing.T) {
+	s := startInProcess(t)
+	c := chains{newDataClient(t, s.KafkaAddr().String(), s.HTTPAddr().String())}
+	c.request("POST", "/v1/queues", `{"name":"q","partitions":2}`)
+	parent := c.run("a")
+	next := successorOf("a", parent, 1, `"in":"1h"`)
+	c.send(next)
+	c.wantPending("a", "next")
+	c.send(cancellationOf("a", 0))
+	if got := c.send(next)[0].(map[string]any); got["cancelled"] != true {
+		t.Errorf("the successor of a cancelled job has the receipt %v", got)
+	}
+	c.wantPending("a")
+
+	// A parent neither admits a record, nor tells a stranger what was cancelled.
+	base := "http://" + s.HTTPAddr().String()
+	asAdmin(t, "POST", base+"/v1/queues", map[string]any{"name": "Foreign", "partitions": 2}, new(any))
+	c.expect(http.StatusUnauthorized, "POST", "/v1/queues/Foreign/records", next)
+	var page struct{ Schedules []any }
+	if asAdmin(t, "GET", base+"/v1/schedules?topic=Foreign", nil, &page); len(page.Schedules) > 0 {
+		t.Errorf("the refused successor is pending: %v", page.Schedules)
+	}
+}
+
 // checkOrders sends the successors to one partition, and the cancellations to the next.
 func (c chains) checkOrders(partition int) {
 	id, other := fmt.Sprint("ordered-", partition), (partition+1)%chainPartitions
