@@ -13,8 +13,10 @@ export interface Job<T = unknown> {
   /** The value as it is stored. */
   readonly raw: Uint8Array;
   readonly id?: string;
-  readonly key?: string;
-  readonly headers: Record<string, string>;
+  /** Like a header's value, it is bytes only if it is not UTF-8. */
+  readonly key?: string | Uint8Array;
+  /** A header that has no value is null. */
+  readonly headers: Record<string, string | Uint8Array | null>;
   readonly topic: string;
   /** Counts from 1. */
   readonly attempt: number;
@@ -104,9 +106,14 @@ export interface Received {
   parent?: string | undefined;
   id?: string;
   key?: string;
+  key_base64?: string;
   value?: string;
   value_base64?: string;
-  headers?: { name: string; value?: string }[];
+  headers?: { name: string; value?: string; value_base64?: string }[];
+}
+
+function textOrBytes(text?: string, base64?: string): string | Uint8Array | undefined {
+  return base64 === undefined ? text : Buffer.from(base64, 'base64');
 }
 
 /**
@@ -119,7 +126,7 @@ export type Stop = (typeof STOPS)[number];
 /** The worker's side of a job. What only some handlers need is created on first use. */
 export class Attempt<T = unknown> implements Job<T> {
   readonly id?: string;
-  readonly key?: string;
+  readonly key?: string | Uint8Array;
   readonly topic: string;
   readonly attempt: number;
   readonly deadline?: Date;
@@ -132,7 +139,8 @@ export class Attempt<T = unknown> implements Job<T> {
 
   constructor(received: Received) {
     this.#received = received;
-    ({ id: this.id, key: this.key, topic: this.topic, attempt: this.attempt } = received);
+    ({ id: this.id, topic: this.topic, attempt: this.attempt } = received);
+    this.key = textOrBytes(received.key, received.key_base64);
     this.position = `${received.topic}/${received.partition}/${received.offset}`;
     if (received.deadline_ms) this.deadline = new Date(received.deadline_ms);
   }
@@ -146,10 +154,10 @@ export class Attempt<T = unknown> implements Job<T> {
     return value === undefined ? Buffer.from(value_base64, 'base64') : Buffer.from(value);
   }
 
-  get headers(): Record<string, string> {
+  get headers(): Job['headers'] {
     const headers = this.#received.headers ?? [];
     return Object.fromEntries(
-      headers.flatMap((h) => (h.value === undefined ? [] : [[h.name, h.value]])),
+      headers.map((h) => [h.name, textOrBytes(h.value, h.value_base64) ?? null]),
     );
   }
 

@@ -17,8 +17,8 @@ export interface JobOptions {
    */
   id?: string | undefined;
   /** Groups jobs for a queue's `ordered`, `fair`, `keyRate` and `keyConcurrency`. */
-  key?: string | undefined;
-  headers?: Record<string, string> | undefined;
+  key?: string | Uint8Array | undefined;
+  headers?: Record<string, string | Uint8Array | null> | undefined;
   delay?: Duration | undefined;
   /** The due time, in place of a delay. */
   at?: Date | string | undefined;
@@ -118,9 +118,13 @@ function checkValue(name: string, value: unknown): void {
   if (flaw) throw new InvalidError(flaw);
 }
 
+function base64Of(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString('base64');
+}
+
 /** The server stores a string as it is, so a value is sent as its JSON text. */
 function valueField(data: unknown): string {
-  if (types.isUint8Array(data)) return `"value_base64":"${Buffer.from(data).toString('base64')}"`;
+  if (types.isUint8Array(data)) return `"value_base64":"${base64Of(data)}"`;
   checkValue('data', data);
   return `"value":${JSON.stringify(JSON.stringify(data))}`;
 }
@@ -129,6 +133,26 @@ function field(name: string, value: unknown): string {
   if (value === undefined) return '';
   checkValue(`the option ${name}`, value);
   return `,"${name}":${JSON.stringify(value)}`;
+}
+
+/** The server takes headers as an object only if all of them are text. */
+function headersField(headers: JobOptions['headers']): string {
+  const all = isRecord(headers) ? Object.entries(headers) : [];
+  if (!all.some(([, value]) => isBytesOrNull(value))) return field('headers', headers);
+  const list = all.flatMap(([name, value]): object[] => {
+    if (value === undefined) return [];
+    if (types.isUint8Array(value)) return [{ name, value_base64: base64Of(value) }];
+    return [{ name, value: value ?? undefined }];
+  });
+  return field('headers', list);
+}
+
+function isRecord(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function isBytesOrNull(value: unknown): boolean {
+  return value === null || types.isUint8Array(value);
 }
 
 function encode(fields: string, id: string | undefined, ownKey: string | undefined): Encoded {
@@ -165,8 +189,8 @@ export function encodeJob(
   schedule.parent = parentOf(topic, options.id);
   const fields =
     valueField(data) +
-    field('key', key) +
-    field('headers', headers) +
+    (types.isUint8Array(key) ? field('key_base64', base64Of(key)) : field('key', key)) +
+    headersField(headers) +
     (hasSchedule ? `,"schedule":${JSON.stringify(schedule)}` : '');
   return encode(fields, options.id, idempotencyKey);
 }
@@ -214,11 +238,12 @@ function plainFormOf(name: string, value: unknown): string | false {
     case 'overlap':
       return !/^(allow|wait|skip)$/.test(String(value)) && 'allow, wait or skip';
     case 'headers': {
-      const isObject = typeof value === 'object' && value && !Array.isArray(value);
-      const hasTexts = isObject && Object.values(value).every((one) => typeof one === 'string');
-      return !hasTexts && 'an object of strings';
+      const isPlain = (one: unknown) => typeof one === 'string' || isBytesOrNull(one);
+      return !(isRecord(value) && Object.values(value).every(isPlain)) && 'an object of strings';
     }
+    case 'key':
+      return !isText && !types.isUint8Array(value) && 'a string or a Uint8Array';
     default:
-      return !(isText && (value !== '' || name === 'key')) && 'a string with content';
+      return !(isText && value !== '') && 'a string with content';
   }
 }

@@ -123,6 +123,20 @@ test('data and options arrive unchanged', async () => {
   );
 });
 
+test('a key and headers that are not UTF-8 arrive as bytes', async () => {
+  const { queue } = await open('bytes');
+  const key = Buffer.of(255, 0);
+  const headers = { trace: Buffer.of(254), text: 'ü', empty: '', none: null };
+  await queue.add(1, { key, headers });
+  /** @type {import('chronosdb').Job[]} */
+  const jobs = [];
+  await queue.drain((job) => jobs.push(job));
+  assert.deepEqual(
+    jobs.map((job) => [job.key, Object.keys(headers).map((name) => job.headers[name])]),
+    [[key, Object.values(headers)]],
+  );
+});
+
 test('a job has the value that it had when it was yielded', async () => {
   const { queue } = await open('yielded');
   function* mails() {
