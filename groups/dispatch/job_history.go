@@ -73,7 +73,7 @@ type JobHistory struct {
 type FailedAttempt struct {
 	Attempt int16        `json:"Attempt"`
 	At      clock.UnixMs `json:"At"`
-	// Cause is released, rejected, lock_expired or worker_lost.
+	// Cause is released, rejected, lock_expired or worker_lost. A dead letter may leave it unknown.
 	Cause  string `json:"Cause"`
 	Reason string `json:"Reason"` // the worker's text, if it has sent one
 }

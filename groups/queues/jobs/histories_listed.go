@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues"
@@ -124,13 +125,27 @@ func (s *historySearch) readersOf(schedule []pending.History) map[string][]share
 
 // completes adds what the list shows of a job to its history, which may be empty.
 func (j *Job) completes(h dispatch.JobHistory) dispatch.JobHistory {
-	if h.State != "" && h.State != dispatch.FateUnknown && h.State != dispatch.FateNotRead {
+	d := j.DeadLetter
+	if h.State == "" || h.State == dispatch.FateUnknown || h.State == dispatch.FateNotRead {
+		h.Offset, h.State, h.Attempts, h.NextAttempt = j.Offset, listedFates[j.State], j.Attempts,
+			j.NextAttempt
+		if d != nil {
+			h.At, h.DeadLetterTopic = d.At, d.Topic
+		}
+	}
+	if d == nil || h.State != dispatch.FateDead {
 		return h
 	}
-	h.Offset, h.State, h.Attempts, h.NextAttempt = j.Offset, listedFates[j.State], j.Attempts,
-		j.NextAttempt
-	if d := j.DeadLetter; d != nil {
-		h.At, h.DeadLetterTopic = d.At, d.Topic
+	// A dead letter outlasts the events, and says how the last attempt has ended.
+	why, cause := share.Exhausted, "unknown"
+	if d.Message == deadletter.Rejected {
+		why, cause = share.Rejected, "rejected"
+	}
+	h.Why = cmp.Or(h.Why, ledger.ReasonOf(why).String())
+	if j.Failure != "" && len(h.Failures)+h.OmittedFailures == 0 {
+		h.Failures = []dispatch.FailedAttempt{
+			{Attempt: j.Attempts, At: d.At, Cause: cause, Reason: j.Failure},
+		}
 	}
 	return h
 }

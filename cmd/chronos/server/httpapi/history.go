@@ -53,7 +53,9 @@ func showHistory(c *call) (any, error) {
 	older, err := c.history(q, c.seesGroup)
 	older.Summary = h.Summary
 	if len(older.Topics) > 0 && len(h.Topics) > 0 {
-		older.Topics[0].Fate, older.Topics[0].Summary = h.Topics[0].Fate, h.Topics[0].Summary
+		t, first := &older.Topics[0], &h.Topics[0]
+		t.Fate, t.Summary, t.NextDueMs = first.Fate, first.Summary, first.NextDueMs
+		t.Attempts, t.LastFailure = first.Attempts, first.LastFailure
 	}
 	for _, gap := range h.Gaps {
 		if !slices.ContainsFunc(older.Gaps, gap.equals) {
@@ -239,5 +241,6 @@ func (c *call) jobHistoryOf(found *dispatch.JobHistory, delivery jobs.Delivery) 
 		}
 		j.Failures = append(j.Failures, attempt)
 	}
+	j.OmittedFailures = max(j.OmittedFailures, j.failedAttempts()-len(j.Failures))
 	return j
 }

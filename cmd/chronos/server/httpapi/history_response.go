@@ -41,9 +41,11 @@ type TopicHistory struct {
 	Fate    string `json:"fate"`
 	Summary string `json:"summary"`
 	// Known is false if the topic only has cancellations that found nothing.
-	Known     bool         `json:"known"`
+	Known bool `json:"known"`
+	// NextDueMs is the time of the next attempt if Fate is retrying.
 	NextDueMs clock.UnixMs `json:"next_due_ms,omitempty"`
-	// LastFailure says why the latest failed attempt of the job that Fate describes has failed.
+	// Attempts and LastFailure are those of the job that Fate describes, or of the latest run.
+	Attempts    int16  `json:"attempts,omitempty"`
 	LastFailure string `json:"last_failure,omitempty"`
 
 	Off        bool         `json:"history_off,omitempty"`

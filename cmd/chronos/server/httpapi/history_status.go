@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 )
 
@@ -18,10 +19,25 @@ func (t *TopicHistory) stateStatus() {
 			t.NextDueMs = p.DueMs
 		}
 	}
-	if j := t.currentJob(); j != nil && len(j.Failures) > 0 {
-		last := &j.Failures[len(j.Failures)-1]
-		t.LastFailure = cmp.Or(last.Reason, last.Description)
+	j := t.currentJob()
+	if j == nil {
+		return
 	}
+	t.Attempts, t.LastFailure = j.Attempts, j.lastFailure()
+	if t.Fate == fateRetrying {
+		t.NextDueMs = j.NextAttemptMs
+	}
+}
+
+// lastFailure returns "" only if no attempt is known to have failed.
+func (j *JobHistory) lastFailure() string {
+	if n := len(j.Failures); n > 0 {
+		return cmp.Or(j.Failures[n-1].Reason, j.Failures[n-1].Description)
+	}
+	if n := j.failedAttempts(); n > 0 {
+		return fmt.Sprintf("Attempt %d failed, and the history does not have its reason.", n)
+	}
+	return ""
 }
 
 // currentJob returns the job that the fate describes, or that of the latest run. It is nil for a

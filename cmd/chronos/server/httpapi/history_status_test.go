@@ -2,8 +2,34 @@ package httpapi
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
+
+func TestAStatusDoesNotDependOnTheEventsThatAreLeft(t *testing.T) {
+	fourth := []FailedAttempt{{Attempt: 4, Reason: "declined"}}
+	for _, test := range []struct {
+		job             JobHistory
+		ending, failure string
+	}{
+		{JobHistory{State: "dead", Attempts: 4, Failures: fourth}, "is dead after 4 failed attempts.", "declined"},
+		{JobHistory{State: "running", Attempts: 5, Failures: fourth}, "is running after 4 failed attempts.", "declined"},
+		{JobHistory{State: "completed", Attempts: 1}, "was completed.", ""},
+		{JobHistory{State: "completed", Attempts: 3}, "was completed after 2 failed attempts.", "Attempt 2 failed"},
+		{JobHistory{State: "retrying", Attempts: 3, NextAttemptMs: 9}, "after 3 failed attempts.", "Attempt 3 failed"},
+	} {
+		h := TopicHistory{
+			Events: []HistoryEvent{{Type: eventDelivered, Offset: new(int64(0))}},
+			Queues: []QueueHistory{{GroupID: groupIDOf("q"), Jobs: []JobHistory{test.job}}},
+		}
+		h.stateStatus()
+		failure, _, _ := strings.Cut(h.LastFailure, ",")
+		if !strings.HasSuffix(h.Summary, test.ending) || failure != test.failure ||
+			h.Attempts != test.job.Attempts || h.NextDueMs != test.job.NextAttemptMs {
+			t.Errorf("the status is %+v, want %+v", h, test)
+		}
+	}
+}
 
 func TestAHistoryStatesItsStatus(t *testing.T) {
 	accepted, missed := HistoryEvent{Type: eventAccepted}, HistoryEvent{Type: eventCancelMissed}

@@ -30,6 +30,7 @@ const (
 	fateScheduled = "scheduled"
 	fateRecurring = "recurring"
 	fatePaused    = "paused"
+	fateRetrying  = "retrying"
 	fateDead      = "dead"
 	fateUnknown   = "unknown"
 )
@@ -273,7 +274,7 @@ func (g GroupID) inSentence() string {
 func (j *JobHistory) isDuplicate() bool { return j.Why == "duplicate" }
 
 func (j *JobHistory) isUnfinished() bool {
-	return slices.Contains([]string{"ready", "running", "retrying", "blocked"}, j.State)
+	return slices.Contains([]string{"ready", "running", fateRetrying, "blocked"}, j.State)
 }
 
 func (j *JobHistory) fate() string {
@@ -291,10 +292,22 @@ func (j *JobHistory) fate() string {
 	}
 }
 
+// failedAttempts goes by the attempts' numbers, because a job can outlive its events.
+func (j *JobHistory) failedAttempts() int {
+	failed := j.Attempts
+	if j.State == "running" || j.State == "completed" {
+		failed--
+	}
+	if n := len(j.Failures); n > 0 { // The ledger can grant a final attempt twice, under one number.
+		failed = max(failed, j.Failures[n-1].Attempt)
+	}
+	return int(max(failed, 0))
+}
+
 // predicate completes a sentence whose subject is the job.
 func (j *JobHistory) predicate(isQueuePaused bool) string {
 	after, paused := "", ""
-	if n := len(j.Failures) + j.OmittedFailures; n > 0 {
+	if n := j.failedAttempts(); n > 0 {
 		after = " after " + output.CountOf(int64(n), "failed attempt")
 	}
 	if isQueuePaused {
@@ -371,4 +384,5 @@ var failureCauses = map[string]string{
 	"rejected":     "The worker rejected the job, which rules out a retry.",
 	"lock_expired": "The worker did not finish before its lock expired.",
 	"worker_lost":  "The worker left or was disconnected.",
+	"unknown":      "The attempt failed.",
 }

@@ -4348,7 +4348,7 @@ components:
         attempts: { type: integer, format: int64, minimum: 1, description: The default is 10 }
         backoff: { type: string, description: The wait before the first retry. The default is 1s }
         backoff_factor: { type: number, format: double, minimum: 1, description: The default is 3 }
-        backoff_max: { type: string, description: The default is 1h }
+        backoff_max: { type: string, description: "The default is 1h, or 10 times the backoff if that is longer" }
         backoff_jitter: { type: number, format: double, minimum: 0, maximum: 1, description: The default is 0.2 }
         dead_letter_retention: { type: string, description: "A duration after which dead jobs are deleted, or forever. By default they stay" }
         ordered: { type: boolean, description: "Run the jobs with the same key in order, one at a time" }
@@ -4578,7 +4578,8 @@ components:
              completed, dropped, unknown]
         summary: { type: string, description: The fate as a sentence }
         known: { type: boolean, description: False if the topic only has cancellations that found nothing }
-        next_due_ms: { type: integer, format: int64, description: "The next due time; absent if nothing is pending, or the series is paused" }
+        next_due_ms: { type: integer, format: int64, description: "The next due time, or the next attempt's if fate is retrying; absent if nothing waits, or the series is paused" }
+        attempts: { type: integer, format: int64, description: "The attempts of the job that fate describes, or of the latest run, including a running one" }
         last_failure: { type: string, description: "Why the latest failed attempt of the job that fate describes, or of the latest run, has failed" }
         history_off: { type: boolean, description: The topic keeps no history }
         since_ms: { type: integer, format: int64, description: The start of the period that the history covers }
@@ -4678,7 +4679,7 @@ components:
             properties:
               attempt: { type: integer, format: int64 }
               at_ms: { type: integer, format: int64 }
-              cause: { type: string, x-extensible-enum: [released, rejected, lock_expired, worker_lost] }
+              cause: { type: string, x-extensible-enum: [released, rejected, lock_expired, worker_lost, unknown] }
               description: { type: string, description: The cause as a sentence }
               reason: { type: string, description: The worker's text }
         omitted_failures: { type: integer, format: int64, description: The number of older failed attempts }
