@@ -74,6 +74,10 @@ func (q *newQueue) set(field string, value json.RawMessage) error {
 	if flag == nil || strings.Contains(field, "-") {
 		return invalidf("unknown field %.40q; the fields are %s", field, strings.Join(q.fields(), ", "))
 	}
+	if field == "backoff" && value[0] == '[' {
+		return invalidf("backoff is a list; give the first wait, which the backoff factor multiplies " +
+			"for each further retry; for other waits, let the handler use RetryError or retry_in")
+	}
 	text := string(value)
 	if isNull(value) || value[0] == '{' || value[0] == '[' ||
 		value[0] == '"' && json.Unmarshal(value, &text) != nil {

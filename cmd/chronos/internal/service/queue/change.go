@@ -84,7 +84,9 @@ func (a admin) planChange(ctx context.Context, o *options) (*Plan, error) {
 		}
 		return planPart(name, wanted, c, func(setting) bool { return true })
 	}
-	group := named(o.groupSettings(s.deadLetterTopic))
+	group := o.groupSettings(s.deadLetterTopic)
+	o.liftMaximum(group, s.group)
+	group = named(group)
 	// Over HTTP, turning fairness off removes its config, so only a queue that gains its order now
 	// may get that default.
 	if isTrue(s.group.values[metadata.ConfigShareOrdering]) {

@@ -25,6 +25,9 @@ const (
 	forever = -time.Millisecond
 	// backoffLimit and factorLimit are the server's limits, and partitionsLimit is Kafka's.
 	backoffLimit, factorLimit, partitionsLimit = 365 * day, 1000, 10_000
+	// backoffGrowth is how far a wait may grow if no maximum is given, and the usual one would stop it
+	// sooner. The default factor then applies twice.
+	backoffGrowth = 10
 
 	// ConfigAttempts is the group config that limits the attempts of a job.
 	ConfigAttempts = "share.delivery.count.limit"
@@ -76,7 +79,8 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Duration(&o.backoff, 0, backoffLimit), "backoff",
 		"wait before the first retry; 0 retries at once")
 	f.Var(number(&o.factor, 1, factorLimit), "backoff-factor", "growth of the wait with each attempt")
-	f.Var(flagvalue.Duration(&o.backoffMax, 0, backoffLimit), "backoff-max", "longest wait")
+	f.Var(flagvalue.Duration(&o.backoffMax, 0, backoffLimit), "backoff-max",
+		"longest wait; the default grows to 10 times --backoff")
 	f.Var(number(&o.jitter, 0, 1), "backoff-jitter",
 		"random addition to each wait; 0.2 adds up to 20%")
 	f.Var(orForever(&o.retention, 100*365*day, "of at least 1s, such as 12h or 90d"),
@@ -183,10 +187,27 @@ func (o *options) check(name string) error {
 	if o.limits.holdInOnePartition() && !o.flags.Changed("partitions") {
 		o.partitions = 1
 	}
-	if hasBackoff {
-		o.backoffMax = max(o.backoffMax, o.backoff)
+	if !o.flags.Changed("backoff-max") {
+		o.backoffMax = max(o.backoffMax, min(backoffGrowth*o.backoff, backoffLimit))
 	}
 	return nil
+}
+
+// liftMaximum lets the default maximum replace the group's own if a new backoff reaches that, so
+// that the waits still grow. A queue whose backoff stays keeps its maximum.
+func (o *options) liftMaximum(group []setting, c current) {
+	stored, err := strconv.ParseInt(c.values[metadata.ConfigRetryMax], 10, 64)
+	first := o.chosen("backoff", metadata.ConfigRetryBackoff, o.backoff)
+	isNew := first.isRequired && !first.matches(c.values[first.name])
+	mayReplace := o.isChange || o.declared.isGiven
+	if err != nil || !isNew || !mayReplace || o.backoff == 0 || o.backoff.Milliseconds() < stored {
+		return
+	}
+	for i := range group {
+		if s := &group[i]; s.name == metadata.ConfigRetryMax {
+			s.isImplied, s.replaces = true, true
+		}
+	}
 }
 
 // chosen returns a setting that is required if its flag was given, and otherwise only a default.

@@ -125,6 +125,7 @@ func makePlan(o *options, s *state) Plan {
 			(one.isRequired || !s.topic.isSet[one.name])
 	}
 	topic, deadLetters, group := o.wanted(s.deadLetterTopic)
+	o.liftMaximum(group, s.group)
 	if s.follows != "" {
 		yield(deadLetters)
 		yield(group)
