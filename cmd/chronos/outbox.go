@@ -26,9 +26,9 @@ See docs/operate/outbox.md.`
 // outboxCommand holds the flags of chronos outbox.
 type outboxCommand struct {
 	remote.Command
-	clock                clock.Clock
-	httpAddr             string
-	printsSchema, isOnce bool
+	clock                              clock.Clock
+	httpAddr                           string
+	printsSchema, createsTable, isOnce bool
 }
 
 func newOutbox(c clock.Clock) *cobra.Command {
@@ -44,6 +44,7 @@ func newOutbox(c clock.Clock) *cobra.Command {
 	})
 	f := cmd.Flags()
 	f.BoolVar(&o.printsSchema, "schema", false, "print the SQL that creates the table, and connect to nothing")
+	f.BoolVar(&o.createsTable, "create-table", false, "first create the table if it is missing")
 	f.BoolVar(&o.isOnce, "once", false,
 		"forward the waiting rows and exit; fail if one is refused or has to wait")
 	monitor.AddFlag(f, &o.httpAddr)
@@ -54,7 +55,7 @@ func (o *outboxCommand) run(cmd *cobra.Command, args []string) error {
 	url := strings.Join(args, "")
 	isInEnvironment := os.Getenv("PGHOST")+os.Getenv("PGDATABASE")+os.Getenv("PGSERVICE") != ""
 	switch {
-	case o.printsSchema && (o.isOnce || len(args) > 0):
+	case o.printsSchema && (o.isOnce || o.createsTable || len(args) > 0):
 		return usage.Errorf("--schema only prints SQL; run chronos outbox --schema | psql URL")
 	case o.printsSchema:
 		_, err := io.WriteString(cmd.OutOrStdout(), outbox.Schema)
@@ -79,6 +80,11 @@ func (o *outboxCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	defer f.Close()
 	cmd.SetErr(log.queue)
+	if o.createsTable {
+		if err := f.CreateTable(cmd.Context()); err != nil {
+			return err
+		}
+	}
 	return monitor.Serve(o.httpAddr, f.Handler(), log.logger, func() error {
 		if !o.isOnce {
 			return f.Run(cmd.Context())

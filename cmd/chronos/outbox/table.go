@@ -76,6 +76,19 @@ func (t table) transact(ctx context.Context, do func(pgx.Tx) error) error {
 	return explain(err)
 }
 
+// CreateTable runs Schema, unless the table exists. Its locks would then wait for the
+// application's open transactions.
+func (f *Forwarder) CreateTable(ctx context.Context) error {
+	return f.table.transact(ctx, func(tx pgx.Tx) error {
+		exists := false
+		err := tx.QueryRow(ctx, "SELECT to_regclass('chronos_outbox') IS NOT NULL").Scan(&exists)
+		if err == nil && !exists {
+			_, err = tx.Exec(ctx, Schema)
+		}
+		return err
+	})
+}
+
 // check finds a wrong table or a missing privilege before a row is sent.
 func (t table) check(ctx context.Context) error {
 	hasTrigger := false
