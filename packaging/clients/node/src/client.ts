@@ -26,9 +26,11 @@ export interface WorkOptions<T = unknown> extends HandleOptions, WorkerOptions<T
 /** The settings of `chronos queue create`, with the same defaults. */
 export interface QueueSettings {
   attempts?: number | undefined;
-  /** The wait before the first retry. */
+  /** The wait before the first retry. A handler sets a longer wait with `RetryError`. */
   backoff?: Duration | undefined;
+  /** Multiplies the wait for each further retry. The default is 3. */
   backoffFactor?: number | undefined;
+  /** The longest wait. The default is an hour, or 10 times `backoff` if that is longer. */
   backoffMax?: Duration | undefined;
   /** Lengthens a retry's wait at random by up to this share. The default is 0.2; tests want 0. */
   backoffJitter?: number | undefined;
@@ -206,7 +208,10 @@ export class Queue<T = unknown> {
     return insert(tx, this.name, [record]).then(() => ({ duplicate: false, cancelled: false }));
   }
 
-  /** Returns what has become of the job with this ID, by default until 7 days after its end. */
+  /**
+   * Looks a job up by its ID. A job that waits, runs or is dead is found at any age. The others are
+   * found for 7 days after their end, or as the topic's `chronos.schedule.history.ms` says.
+   */
   async get(id: string): Promise<JobStatus | undefined> {
     if (typeof id !== 'string') throw new InvalidError(`the ID is ${id}; give a string`);
     const path = `schedules/history?${new URLSearchParams({ topic: this.name, id })}`;

@@ -73,7 +73,9 @@ export function reasonOf(thrown: unknown): string {
       continue;
     }
     const frames = `${error.stack}`.split('\n').filter((line) => /^\s+at /.test(line));
-    texts.push([`${error.name}: ${error.message}`, ...frames].join('\n'));
+    // A subclass inherits the name "Error", unless it sets its own.
+    const type = (error.name === 'Error' && error.constructor?.name) || error.name;
+    texts.push([`${type}: ${error.message}`, ...frames].join('\n'));
     if (error.cause !== undefined) errors.push(error.cause);
     if (error instanceof AggregateError) errors.push(...error.errors.slice(0, ERRORS_MAX));
   }

@@ -22,9 +22,14 @@ export interface JobStatus {
   state: JobState;
   /** The state as a sentence. */
   summary: string;
-  /** The next due time, if the job is pending. */
+  /** The next due time of a pending job, or the time of a retrying job's next attempt. */
   due?: Date;
-  /** Why the latest failed attempt of this job, or of its latest run, has failed. */
+  /** The attempts of this job, or of its latest run, including a running one. */
+  attempts: number;
+  /**
+   * Why the latest failed attempt of this job, or of its latest run, has failed. For an exception,
+   * the first line has its type and message, and the stack follows.
+   */
   failure?: string;
 }
 
@@ -33,6 +38,7 @@ interface TopicHistory {
   fate: JobState;
   summary: string;
   next_due_ms?: number;
+  attempts?: number;
   last_failure?: string;
 }
 
@@ -44,11 +50,12 @@ export interface History {
 
 export function statusOf({ topics: [topic], incomplete, summary }: History): JobStatus | undefined {
   if (!topic || topic.known === false)
-    return incomplete ? { state: 'unknown', summary } : undefined;
+    return incomplete ? { state: 'unknown', summary, attempts: 0 } : undefined;
   return {
     state: topic.fate,
     summary: topic.summary,
     due: topic.next_due_ms === undefined ? undefined : new Date(topic.next_due_ms),
+    attempts: topic.attempts ?? 0,
     failure: topic.last_failure,
   };
 }

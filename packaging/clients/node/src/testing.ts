@@ -1,9 +1,9 @@
 // A server for an application's tests, with any test runner.
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 
 import { Client } from './client.js';
-import { ConfigError, checkNames } from './errors.js';
+import { ChronosError, ConfigError, checkNames } from './errors.js';
 import { type Duration, durationText } from './record.js';
 import { type ClientOptions, Transport } from './transport.js';
 import { checkNextTick, clearTimeout, setTimeout } from './waiting.js';
@@ -25,6 +25,11 @@ export interface TestServer {
   advance(by: Duration): Promise<void>;
   /** Returns the server's time, from which a test must compute due times. */
   now(): Promise<Date>;
+  /**
+   * Forwards the committed rows of PostgreSQL's outbox to this server, as `chronos outbox` does. It
+   * creates the table if that is missing, so call it before the first `add` with `tx` too.
+   */
+  forwardOutbox(databaseUrl: string): Promise<void>;
   /** Stops the server, which deletes its data. */
   close(): Promise<void>;
 }
@@ -75,6 +80,17 @@ export async function startServer(options: ServerOptions = {}): Promise<TestServ
     },
     async now() {
       return new Date((await transport.call<{ now_ms: number }>({ path: 'clock' })).now_ms);
+    },
+    forwardOutbox(databaseUrl) {
+      const flags = ['--create-table', '--once', '--bootstrap', kafka_addr];
+      return new Promise((resolve, reject) => {
+        const line = ['outbox', ...flags, '--', databaseUrl];
+        execFile(binary, line, { env: Object.fromEntries(env) }, (error, _, stderr) => {
+          // The error's own message quotes the URL's password.
+          if (error) reject(new ChronosError(`cannot forward the outbox: ${stderr.trim()}`));
+          else resolve();
+        });
+      });
     },
     async close() {
       for (const handle of handles) handle.ref();

@@ -495,6 +495,22 @@ test("a failure's reason has its causes, but not the fields of its error", async
   assert.doesNotMatch(`${failure} ${log}`, /secret/);
 });
 
+test("a retrying job's status has its attempts, its next one, and its error's type", async () => {
+  class Declined extends Error {}
+  const { queue } = await open('declined', { backoff: '1000h' });
+  await queue.add(1, { id: 'a' });
+  await assert.rejects(queue.drain(() => Promise.reject(new Declined('no funds'))));
+  const status = await queue.get('a');
+  assert.deepEqual([status?.state, status?.attempts], ['retrying', 1]);
+  assert.equal(Math.round((Number(status?.due) - Number(await chronos.now())) / 3_600_000), 1000);
+  assert.match(String(status?.failure), /^Declined: no funds\n +at /);
+});
+
+test('a list of waits is explained', async () => {
+  const backoff = /** @type {any} */ (['1d', '3d']);
+  await assert.rejects(open('waits', { backoff }), /InvalidError: .*factor.*RetryError/);
+});
+
 test('a very long reason keeps both of its ends', async () => {
   const { queue } = await open('long');
   await queue.add(1, { id: 'a' });

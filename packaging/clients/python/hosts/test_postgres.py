@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import asyncpg
 import django
 import psycopg
 import psycopg2
@@ -21,10 +22,9 @@ from django.conf import settings
 from django.db import connection, models
 from reminders_in_django import issue, work
 
-from chronosdb import AsyncClient, InvalidError, Job, NewJob
+from chronosdb import AsyncClient, ChronosError, InvalidError, Job, NewJob
 from chronosdb.testing import Server
 
-WAIT = 60  # seconds
 VALUES = ["100%s 'é' \"\\ \0", {"n": 2**70}, b"\xff"]
 
 
@@ -57,13 +57,8 @@ def url_of(directory: str, database: str = "postgres") -> str:
     return f"postgresql://postgres@/{database}?host={directory}&port=5432"
 
 
-def forward(chronos: Server, directory: str) -> None:
-    command = ["chronos", "outbox", "--once", "--bootstrap", chronos.bootstrap, url_of(directory)]
-    subprocess.run(command, check=True, timeout=WAIT)
-
-
 def forwarded(chronos: Server, directory: str) -> list[object]:
-    forward(chronos, directory)
+    chronos.forward_outbox(url_of(directory))
     jobs: list[Job] = []
     chronos.client.queue("mails").drain(jobs.append)
     return [job.raw if job.raw == b"\xff" else job.data for job in jobs]
@@ -104,6 +99,58 @@ def test_an_async_connection(chronos: Server, directory: str) -> None:
     assert forwarded(chronos, directory) == [1]
 
 
+def test_asyncpg(chronos: Server, directory: str) -> None:
+    async def add() -> None:
+        mails = AsyncClient(chronos.url).queue("mails")
+        async with asyncpg.create_pool(url_of(directory), min_size=1) as pool, pool.acquire() as tx:
+            for wrong, advice in (pool, "type Pool"), (tx, "outside a transaction"):
+                with pytest.raises(InvalidError, match=advice):
+                    await mails.add(0, tx=wrong)
+            with pytest.raises(InvalidError, match="with AsyncClient"):
+                chronos.client.queue("mails").add(0, tx=tx)
+            with contextlib.suppress(LookupError):
+                async with tx.transaction():
+                    await mails.add("rolled back", tx=tx)
+                    raise LookupError
+            async with tx.transaction():
+                await mails.add(1, tx=tx)
+                await mails.add_many(map(NewJob, VALUES), tx=tx)
+
+    chronos.client.queue("mails").declare(partitions=1)
+    asyncio.run(add())
+    assert forwarded(chronos, directory) == [1, *VALUES]
+
+
+def test_autocommit_needs_a_transaction(chronos: Server, directory: str) -> None:
+    mails = chronos.client.queue("mails")
+    mails.declare(partitions=1)
+    with psycopg.connect(url_of(directory), autocommit=True) as tx:
+        with pytest.raises(InvalidError, match="outside a transaction"):
+            mails.add(0, tx=tx)
+        with tx.transaction():
+            mails.add(1, tx=tx)
+    with contextlib.closing(psycopg2.connect(url_of(directory))) as older:
+        older.autocommit = True
+        with older:
+            mails.add(2, tx=older)
+    assert forwarded(chronos, directory) == [1, 2]
+
+
+def test_the_test_server_creates_the_table(chronos: Server, directory: str) -> None:
+    mails, url = chronos.client.queue("mails"), url_of(directory, "shop")
+    mails.declare()
+    with pytest.raises(ChronosError, match="does not exist") as refusal:
+        chronos.forward_outbox(url + "&password=secret")
+    assert "secret" not in str(refusal.value)
+    with psycopg.connect(url_of(directory), autocommit=True) as admin:
+        admin.execute("CREATE DATABASE shop")
+    chronos.forward_outbox(url)
+    with psycopg.connect(url) as tx:
+        mails.add(1, tx=tx)
+    chronos.forward_outbox(url)
+    assert mails.drain(lambda _: None) == 1
+
+
 def test_a_missing_table_is_explained(chronos: Server, directory: str) -> None:
     with (
         psycopg.connect(url_of(directory, "template1")) as tx,
@@ -137,8 +184,10 @@ def test_the_manuals_django_application(chronos: Server, directory: str) -> None
     with contextlib.closing(connection):
         with connection.schema_editor() as editor:
             editor.create_model(Invoice)
+        with pytest.raises(InvalidError, match="outside a transaction"):
+            mails.add(1, tx=connection)
         issue(Invoice(id=7), mails)
-    forward(chronos, directory)
+    chronos.forward_outbox(url_of(directory))
     assert mails.drain(handle) == 0
     chronos.advance("14d")
     charges.add({"invoice": 7})

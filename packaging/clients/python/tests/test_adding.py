@@ -151,7 +151,7 @@ CYCLE.append(CYCLE)
         (1, {"id": ""}, "^id is empty"),
         (1, {"idempotency_key": 7}, "^idempotency_key has the type int"),
         (1, {"headers": [("a", "b")]}, "give a dict"),
-        (1, {"at": date(2040, 1, 1)}, "^at is not JSON"),
+        (1, {"at": date(2040, 1, 1)}, "^at is .*with a time zone"),
         (1, {"id": "a", "cron": "61 * * * *"}, "^schedule.cron"),
         (1, {"cron": "0 9 * * *"}, "needs the option id; .*each start"),
         (1, {"every": "1h"}, "needs the option id"),

@@ -44,6 +44,7 @@ def test_the_pages_show_the_code_that_is_tested() -> None:
     }
     # The libraries' page quotes whole programs, which have tests beside them.
     programs = [path.read_text() for path in ROOT.glob("docs/examples/*/*reminders*.*")]
+    programs += [re.sub(r"(?m)^    ", "", text) for text in programs]  # parts of functions
     quoted = {(page, block) for page, block in shown if any(block in text for text in programs)}
     assert tested
     assert shown - quoted == tested
@@ -67,7 +68,7 @@ def test_a_reminder_comes_a_week_later(chronos: Server) -> None:
 
     def postpone(invoice: str) -> None:
         job = mails.get(invoice)
-        if job and job.due:  # It is still pending.
+        if job and job.due:  # It still waits.
             mails.add(invoice, id=invoice, at=job.due + timedelta(days=7))
 
     # end
@@ -160,6 +161,23 @@ def test_a_failing_job_is_replaced(
     assert re.search("Traceback.*ann is no address", capsys.readouterr().out, re.DOTALL)
     chronos.advance("1d")
     assert [job.data for job in drained(mails)] == ["ann@example.org"]
+
+
+def test_a_charge_is_retried_over_days(chronos: Server) -> None:
+    charges = chronos.client.queue("charges")
+
+    def charge(_: Job) -> None:
+        raise ConnectionError("declined")
+
+    # page queues/libraries.md
+    charges.declare(attempts=4, backoff="1d", backoff_jitter=0)  # waits for 1, 3 and 9 days
+    charges.add({"invoice": 7}, id="charge-7")
+    for wait in "0s", "25h", "73h", "217h":  # the test
+        chronos.advance(wait)
+        with pytest.raises(ConnectionError):  # the handler's exception
+            charges.drain(charge)
+    # end
+    assert state(charges, "charge-7") == "dead"
 
 
 def test_a_script_gets_the_job(chronos: Server) -> None:

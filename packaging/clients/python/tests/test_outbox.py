@@ -1,7 +1,7 @@
 """What a call with `tx` inserts. The tests in ../hosts use PostgreSQL and its drivers."""
 
 import json
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from typing import Any, Self
 
 import pytest
@@ -52,6 +52,7 @@ def test_a_row_has_the_record_of_the_request() -> None:
         ({"id": "a", "every": "1h", "count": 0}, "from 1"),
         ({"id": "a", "every": "1h", "overlap": "x"}, "allow, wait or skip"),
         ({"at": "tomorrow"}, "give a datetime"),
+        ({"at": date(2030, 1, 1)}, "give a datetime with a time zone"),
     ],
 )
 def test_bad_input_inserts_nothing(options: Any, advice: str) -> None:

@@ -49,7 +49,10 @@ test('only the jobs of committed transactions arrive', { timeout: 120_000 }, asy
   try {
     await assert.rejects(reminders.add(0, { tx }), /ConfigError: .*chronos outbox --schema/);
     await assert.rejects(reminders.add(0, { tx: pool }), /InvalidError: .*a pool would/);
-    await tx.query(execFileSync(binary, ['outbox', '--schema'], { encoding: 'utf8' }));
+    await assert.rejects(chronos.forwardOutbox('mysql://shop:secret@db'), (error) => {
+      return /must begin with postgres/.test(error.message) && !/secret/.test(error.stack);
+    });
+    await chronos.forwardOutbox(url);
     await tx.query('BEGIN');
     await reminders.add('rolled back', { tx });
     await tx.query('ROLLBACK');
@@ -63,7 +66,7 @@ test('only the jobs of committed transactions arrive', { timeout: 120_000 }, asy
     tx.release();
     await pool.end();
   }
-  execFileSync(binary, ['outbox', '--once', '--bootstrap', chronos.bootstrap, url]);
+  await chronos.forwardOutbox(url);
   await chronos.advance('14d');
   const data = [];
   await reminders.drain((job) => data.push(job.data));

@@ -11,7 +11,7 @@ from typing import Self, TypeVar, Unpack
 from . import _outbox
 from ._base import BaseClient, BaseQueue, Batch, State, only, record_of
 from ._handlers import Around, Handle, Handler
-from ._outbox import Transaction
+from ._outbox import AsyncTransaction
 from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
 from ._sender import Result
 from ._signals import require_main_thread, stopping_at_signals
@@ -77,7 +77,7 @@ class AsyncClient(BaseClient):
 
 
 class AsyncQueue(BaseQueue):
-    """The methods are those of `Queue`. `tx` may also be psycopg's `AsyncConnection`."""
+    """The methods are those of `Queue`. `tx` may be of asyncpg or of async psycopg too."""
 
     _client: AsyncClient
 
@@ -85,19 +85,19 @@ class AsyncQueue(BaseQueue):
         await self._client._call(partial(self._declare, settings))
 
     async def add(
-        self, data: object, *, tx: Transaction | None = None, **options: Unpack[JobOptions]
+        self, data: object, *, tx: AsyncTransaction | None = None, **options: Unpack[JobOptions]
     ) -> Added:
         record = record_of(self.name, NewJob(data, **options), is_for_outbox=tx is not None)
         return only(*await self._send([record], tx))
 
     async def add_many(
-        self, jobs: Iterable[NewJob], *, tx: Transaction | None = None
+        self, jobs: Iterable[NewJob], *, tx: AsyncTransaction | None = None
     ) -> list[Added]:
         batch = Batch(self.name, jobs, is_for_outbox=tx is not None)
         return batch.outcome(await self._send(batch.records, tx) if batch.records else [])
 
     async def cancel(
-        self, id: str, *, idempotency_key: str | None = None, tx: Transaction | None = None
+        self, id: str, *, idempotency_key: str | None = None, tx: AsyncTransaction | None = None
     ) -> None:
         only(*await self._send([self._cancellation(id, idempotency_key)], tx))
 
@@ -137,7 +137,9 @@ class AsyncQueue(BaseQueue):
         handle = self._handle_group(handler, concurrency)
         return await self._client.drain(handle, around=around, grace=grace)
 
-    async def _send(self, records: Sequence[Record], tx: Transaction | None) -> Sequence[Result]:
+    async def _send(
+        self, records: Sequence[Record], tx: AsyncTransaction | None
+    ) -> Sequence[Result]:
         if tx is None:
             return await self._client._state().sender(self.name).send_async(records)
         await _outbox.insert_async(tx, self.name, records)

@@ -205,7 +205,9 @@ def settlement_of(error: BaseException) -> tuple[str, Json]:
 def _reason_of(error: BaseException) -> str:
     """Returns the exception and then its traceback."""
     frames = error.__traceback__ and error.__traceback__.tb_next  # The first is this module's.
-    summary = traceback.format_exception_only(error)[0].strip()
+    # A SyntaxError begins with indented lines that show its place.
+    lines = traceback.format_exception_only(error)
+    summary = next((line for line in lines if not line.startswith(" ")), lines[0]).strip()
     whole = "".join(traceback.format_exception(type(error), error, frames)).strip()
     return shorten(f"{summary}\n{whole}")
 

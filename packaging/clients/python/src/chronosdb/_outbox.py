@@ -3,7 +3,7 @@
 import contextlib
 import inspect
 from collections.abc import Iterator, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeAlias, runtime_checkable
 
 from ._errors import InvalidError
 from ._records import Record
@@ -15,6 +15,12 @@ _INSERT_MANY = (
     "SELECT %s, r FROM unnest(%s::text[]) WITH ORDINALITY AS t(r, n) ORDER BY n"
 )
 _UNDEFINED_TABLE = "42P01"
+_IDLE = 0  # libpq's status outside a transaction
+_NEEDS_ASYNC_CLIENT = "tx is an async connection; use it with AsyncClient"
+_NO_TRANSACTION = (
+    "tx is in autocommit mode and outside a transaction, so no rollback could undo this call; "
+    "put it into connection.transaction() or Django's transaction.atomic(), or leave tx out"
+)
 
 
 class Transaction(Protocol):
@@ -23,18 +29,41 @@ class Transaction(Protocol):
     def cursor(self) -> Any: ...
 
 
+@runtime_checkable
+class _Asyncpg(Protocol):
+    """A connection of asyncpg. Its pool lacks the first method."""
+
+    def is_in_transaction(self) -> bool: ...
+
+    async def execute(self, query: str, /, *args: Any) -> Any: ...
+
+
+AsyncTransaction: TypeAlias = Transaction | _Asyncpg
+
+
 def insert(tx: Transaction, queue: str, records: Sequence[Record]) -> None:
+    if isinstance(tx, _Asyncpg):
+        raise InvalidError(_NEEDS_ASYNC_CLIENT)
     cursor = _cursor(tx)
     if inspect.iscoroutinefunction(cursor.execute):
-        raise InvalidError("tx is an async connection; use it with AsyncClient")
+        raise InvalidError(_NEEDS_ASYNC_CLIENT)
     with contextlib.closing(cursor), _explaining():
+        _require_transaction(tx, cursor)
         cursor.execute(*_statement(queue, records))
 
 
-async def insert_async(tx: Transaction, queue: str, records: Sequence[Record]) -> None:
+async def insert_async(tx: AsyncTransaction, queue: str, records: Sequence[Record]) -> None:
     """Takes psycopg's `AsyncConnection` too."""
+    if isinstance(tx, _Asyncpg):
+        if not tx.is_in_transaction():
+            raise InvalidError(_NO_TRANSACTION)
+        sql, parameters = _statement(queue, records)
+        with _explaining():
+            await tx.execute(sql % ("$1", "$2"), *parameters)
+        return
     cursor = _cursor(tx)
     try:
+        _require_transaction(tx, cursor)
         with _explaining():
             await _finished(cursor.execute(*_statement(queue, records)))
     finally:
@@ -47,16 +76,24 @@ async def _finished(result: object) -> None:
 
 
 def _cursor(tx: Transaction) -> Any:
-    cursor = None
-    if callable(getattr(tx, "cursor", None)):
-        with contextlib.suppress(TypeError):  # That of asyncpg needs a query.
-            cursor = tx.cursor()
+    cursor = tx.cursor() if callable(getattr(tx, "cursor", None)) else None
     if not hasattr(cursor, "execute"):
         raise InvalidError(
-            f"tx has the type {type(tx).__name__}; give the DB-API connection of the transaction, "
-            "such as Django's connection, psycopg's, or session.connection().connection"
+            f"tx has the type {type(tx).__name__}; give the transaction's connection: Django's, "
+            "psycopg's, asyncpg's, or a DB-API one such as session.connection().connection"
         )
     return cursor
+
+
+def _require_transaction(tx: Transaction, cursor: Any) -> None:
+    """Refuses a connection that would commit the row by itself, if its driver shows that."""
+    raw: Any = getattr(cursor, "connection", None)  # The wrappers of frameworks pass it on.
+    if getattr(raw, "autocommit", None) is not True:
+        return
+    # psycopg2 begins the transaction of `with connection` unseen, at the first statement.
+    can_tell = hasattr(raw, "pgconn") or hasattr(tx, "in_atomic_block")
+    if can_tell and raw.info.transaction_status == _IDLE:
+        raise InvalidError(_NO_TRANSACTION)
 
 
 def _statement(queue: str, records: Sequence[Record]) -> tuple[str, tuple[object, ...]]:

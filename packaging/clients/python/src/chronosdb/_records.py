@@ -5,7 +5,7 @@ import re
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from types import MappingProxyType
 from typing import Any, Literal, Self, TypeAlias, TypedDict, Unpack
 
@@ -54,8 +54,11 @@ class QueueSettings(TypedDict, total=False):
 
     attempts: int
     backoff: Duration
+    """The wait before the first retry. A handler sets a longer wait with `RetryError`."""
     backoff_factor: float
+    """Multiplies the wait for each further retry. The default is 3."""
     backoff_max: Duration
+    """The longest wait. The default is an hour, or 10 times `backoff` if that is longer."""
     backoff_jitter: float
     """Lengthens a retry's wait at random by up to this share. The default is 0.2; tests want 0."""
     lock: Duration
@@ -144,9 +147,12 @@ class JobStatus:
     summary: str
     """A sentence for people."""
     due: datetime | None
-    """The next due time, while the job is scheduled."""
+    """The next due time of a scheduled job, or the time of a retrying job's next attempt."""
     failure: str | None
-    """Why the latest failed attempt of this job, or of its latest run, has failed."""
+    """Why the latest failed attempt of this job, or of its latest run, has failed. For an
+    exception, the first line has its type and message, and the traceback follows."""
+    attempts: int = 0
+    """The attempts of this job, or of its latest run, including a running one."""
 
 
 @dataclass(slots=True)
@@ -250,6 +256,11 @@ def _check_unattended(options: Mapping[str, object]) -> None:
 
 def queue_fields(settings: QueueSettings) -> Json:
     check_names(settings, QueueSettings, InvalidError)
+    if isinstance(settings.get("backoff"), list | tuple):
+        raise InvalidError(
+            "backoff is a list; give the first wait, which backoff_factor multiplies for each "
+            "further retry; for other waits, let the handler raise RetryError"
+        )
     return {n: _convert(n, v) for n, v in settings.items() if n != "priorities" and v is not None}
 
 
@@ -267,8 +278,9 @@ def priority_list(priorities: Sequence[str] | Mapping[str, int]) -> list[Json]:
 def status_of(history: Json) -> JobStatus | None:
     for topic in history["topics"]:
         if topic.get("known", True):
-            due = time_of(topic.get("next_due_ms"))
-            return JobStatus(topic["fate"], topic["summary"], due, topic.get("last_failure"))
+            due, failure = time_of(topic.get("next_due_ms")), topic.get("last_failure")
+            attempts = topic.get("attempts", 0)
+            return JobStatus(topic["fate"], topic["summary"], due, failure, attempts)
     return JobStatus("unknown", history["summary"], None, None) if history["incomplete"] else None
 
 
@@ -318,6 +330,8 @@ def _convert(name: str, value: object) -> object:
     if name in _DURATIONS:
         return duration_text(name, value)
     if not isinstance(value, datetime):
+        if isinstance(value, date | time):
+            raise InvalidError(f"{name} is {value!r}; give a datetime with a time zone")
         check_value(name, value)
         return value
     if value.utcoffset() is None:

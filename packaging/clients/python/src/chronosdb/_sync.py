@@ -103,7 +103,11 @@ class Queue(BaseQueue):
         only(*self._send([self._cancellation(id, idempotency_key)], tx))
 
     def get(self, id: str) -> JobStatus | None:
-        """Looks a job up by its ID. By default, the result is `None` from 7 days after its end."""
+        """Looks a job up by its ID. A job that waits, runs or is dead is found at any age.
+
+        The others are found for 7 days after their end, unless the topic's config
+        `chronos.schedule.history.ms` sets another period. The result is then `None`.
+        """
         return self._get(id)
 
     def start(

@@ -8,13 +8,18 @@ import tempfile
 from datetime import datetime
 from typing import Self
 
-from ._errors import ConfigError
+from ._errors import ChronosError, ConfigError
 from ._records import Duration, Json, duration_text
 from ._sync import Client
 from ._values import encode
 
 _STOP_TIMEOUT = 10  # seconds
 _ADVANCE_TIMEOUT = 600.0
+
+
+def _environment() -> dict[str, str]:
+    """The settings of a developer's own server must not reach this one."""
+    return {k: v for k, v in os.environ.items() if not k.startswith("CHRONOS_")}
 
 
 class Server:
@@ -27,8 +32,7 @@ class Server:
                 "the test server needs the program chronos on the PATH; install ChronosDB's "
                 "package, or run CGO_ENABLED=0 go install ./cmd/chronos in a clone"
             )
-        # The settings of a developer's own server must not reach this one.
-        env = {k: v for k, v in os.environ.items() if not k.startswith("CHRONOS_")}
+        self._program, env = program, _environment()
         # A flag overrides a variable, but not an earlier flag.
         env["CHRONOS_KAFKA_ADDR"] = env["CHRONOS_HTTP_ADDR"] = "127.0.0.1:0"
         with tempfile.TemporaryFile("w+") as errors:
@@ -59,6 +63,23 @@ class Server:
     def now(self) -> datetime:
         """Returns the server's time, from which a test should compute `at` and `deadline`."""
         return datetime.fromisoformat(self._request("clock", None)["now"])
+
+    def forward_outbox(self, database_url: str) -> None:
+        """Forwards the committed rows of PostgreSQL's outbox to this server, as `chronos outbox`.
+
+        It creates the table if that is missing, so call it before the first `add` with `tx` too.
+        """
+        flags = ["--create-table", "--once", "--bootstrap", self.bootstrap]
+        result = subprocess.run(
+            [self._program, "outbox", *flags, "--", database_url],
+            env=_environment(),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,  # Its error would quote the URL's password.
+        )
+        if result.returncode:
+            raise ChronosError(f"cannot forward the outbox: {result.stderr.strip()}")
 
     def close(self) -> None:
         self.client.close()
