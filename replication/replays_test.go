@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer"
@@ -133,21 +132,16 @@ func TestAnIdlePartitionDropsItsTrailOnceTheForgottenJobsAreDeleted(t *testing.T
 		n := startForgetful(t, partitions)
 		n.sendAcked(0, "", cancel)
 		n.cleanAfter(func() { n.setReplays(0) })
-		trailAfterHours := func() []string {
-			for range 2 {
-				n.advance(time.Hour)
-				n.noError(n.CheckpointAll())
-				n.CleanStaging()
-				n.idle()
-			}
+		trailAfterADay := func() []string {
+			n.tendFor(day)
 			return n.trailOf(0)
 		}
-		if got := trailAfterHours(); !slices.Equal(got, []string{"-reminder-7"}) {
+		if got := trailAfterADay(); !slices.Equal(got, []string{"-reminder-7"}) {
 			t.Fatalf("%d partitions: the trail has %q, want the cancellation", partitions, got)
 		}
 		_, err := n.at(partitions-1).DeleteRecords(t.Context(), 1)
 		n.noError(err)
-		if got := trailAfterHours(); len(got) > 0 {
+		if got := trailAfterADay(); len(got) > 0 {
 			t.Errorf("%d partitions: the trail outlives the forgotten job: %q", partitions, got)
 		}
 		page, err := n.at(0).ReadTrail(t.Context(), timer.TrailQuery{To: n.at(0).Baseline().Offset, For: -1})

@@ -73,8 +73,8 @@ type CleanResult struct {
 }
 
 // Clean compacts the staging log by removing the data that no pending record needs. It runs a pass
-// only if there is enough garbage, and so limits the sealed segments to about twice the pending
-// bytes plus SlackBytes. Offsets do not change.
+// if there is enough garbage, and so limits the sealed segments to about twice the pending bytes
+// plus SlackBytes. CheckErasure also causes one. Offsets do not change.
 //
 // The partition calls Clean periodically from one goroutine, which may block on the disk, Pace and
 // Await. Steps run concurrently and are delayed by a few milliseconds at most. The caller must
@@ -150,8 +150,9 @@ type lastPass struct {
 	// time, because a failed pass writes more than it frees.
 	failedAt, retryMs UnixMs
 	// failed is the error of a pass during which the log failed permanently.
-	failed error
-	trail  trailLapse
+	failed  error
+	trail   trailMarks
+	erasure erasure
 }
 
 // These are the first and the longest retry delay after a pass ran out of disk space.
@@ -182,15 +183,19 @@ func (c *lastPass) mustWait(now UnixMs) bool {
 const overheadMs = 3_600_000
 
 // cleanable returns the end of the range that can be cleaned, and whether the range holds enough
-// garbage, or a trail that has lapsed.
+// garbage, or data that is due to be erased.
 func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 	_, applied := s.Progress()
-	bound := min(applied, s.stagingLog.RecoveryPoint())
+	bound, last := min(applied, s.stagingLog.RecoveryPoint()), &s.cleaning.last
+	_, sealedTo := s.sealedBelow(bound)
 	if r.KeepFrom > 0 {
 		bound = min(bound, r.KeepFrom)
 	}
+	// A follower's segments end elsewhere than its leader's, so this range may end within one.
+	if to = min(bound, sealedTo); last.erasure.needsPass(sealedTo, to) {
+		return to, to > s.stagingLog.Start()
+	}
 	bytes, to := s.sealedBelow(bound)
-	last := &s.cleaning.last
 	neededMs := max(overheadMs, r.IDTTLMs)
 	if last.archives > 0 {
 		neededMs = max(neededMs, s.o.HistoryMs()/historySlackPart)
@@ -201,7 +206,7 @@ func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 	bytes -= last.archives
 	pending := s.stats.pendingBytes.Load() + last.rowBytes
 	hasGarbage := bytes > pending/10*18+last.overhead+r.SlackBytes
-	return to, to > s.stagingLog.Start() && (hasGarbage || last.trail.needsPass(to))
+	return to, to > s.stagingLog.Start() && hasGarbage
 }
 
 // sealedBelow returns the total size and the end offset of the sealed staging segments below bound.
@@ -422,8 +427,12 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 	last := &c.s.cleaning.last
 	bytes, _ := c.s.sealedBelow(c.to)
 	last.overhead, last.at, last.full = max(0, bytes-c.pendingBytes), c.s.wall(), c.full
-	last.archives, last.trail.cleanedTo = c.archives, c.to
-	c.copies.Trim(c.to, func(r sorted.Range) int {
+	isErasing := last.erasure.cleanedTo < last.erasure.to
+	if isErasing {
+		last.erasure.cleanedTo = c.to
+	}
+	last.archives = c.archives
+	c.copies.Trim(c.to, isErasing, func(r sorted.Range) int {
 		return int(c.pendingIn(log.SealedSegment{Base: r.From, End: r.To}))
 	})
 	c.s.wakeLoop()
@@ -466,10 +475,10 @@ func (c *cleaner) pendingIn(seg log.SealedSegment) uint64 {
 
 // choose reports whether to rewrite a segment. It skips segments that contain only pending records.
 func (c *cleaner) choose(seg log.SealedSegment) bool {
-	if seg.End > c.to {
+	if seg.Base >= c.to {
 		return false
 	}
-	c.consideredTo = seg.End
+	c.consideredTo = min(seg.End, c.to)
 	n := c.pendingIn(seg)
 	if n == uint64(seg.End-seg.Base) || n > 0 && n == c.previousFull[seg.End] {
 		c.needed = min(c.needed, seg.Base)
@@ -485,7 +494,7 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.MinKeep) ([
 	if !g.open {
 		*g = segmentRun{open: true, from: b.BaseOffset(), shorter: g.shorter[:0]}
 	}
-	dst, left, err := c.keep.Append(dst, b, floor)
+	dst, left, err := c.appendKept(dst, b, floor)
 	if err != nil {
 		return dst, err
 	}
@@ -514,6 +523,16 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.MinKeep) ([
 		return dst, err
 	}
 	return dst, c.flushIndex()
+}
+
+// appendKept leaves a batch beyond the range as it is.
+func (c *cleaner) appendKept(
+	dst []byte, b batch.Batch, floor compaction.MinKeep,
+) ([]byte, staging.Remainder, error) {
+	if b.LastOffset() >= c.to {
+		return append(dst, b...), staging.Remainder{Other: true}, nil
+	}
+	return c.keep.Append(dst, b, floor)
 }
 
 // recordFull notes that the segment run contains only pending records, so that later passes skip it

@@ -77,14 +77,14 @@
 //	pause.go, run_quota.go               runs that are paused, too late or over a quota
 //	rows.go, row_cache.go, clean_rows.go the cutoffs and pins of schedule IDs
 //	job_ids.go                           which IDs need a cutoff; see package jobfloor
-//	trail.go, trail_lapse.go             the cutoffs of the jobs that a leader has forgotten
+//	trail.go, trail_check.go             the cutoffs of the jobs that a leader has forgotten
 //	cancel_fence.go, due_now.go          the fence, and producers that wait for deliveries
 //	recover.go, catch_up.go, rebuild.go  recovery
 //	recover_later.go                     a catch-up that runs while the node serves
 //	replica.go, takeover.go              the leader and follower roles
 //	laggards.go                          slowing down the producers whom a follower cannot follow
 //	settle.go, delivery_scan.go          settlements, and finding deliveries in the log
-//	cleaning.go, relocate.go             reclaiming space in the staging log
+//	cleaning.go, relocate.go, erase.go   reclaiming space in the staging log
 //	pending.go, ids.go, update_index.go  queries
 //	history_*.go                         the events of schedule IDs; see package history
 //	operator.go, metrics.go              outcomes of operator commands, and statistics

@@ -3,7 +3,6 @@ package timer
 import (
 	"errors"
 
-	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/jobfloor"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -181,9 +180,7 @@ func (c *cleaner) eachMark(from, to Offset, visit func(Offset, staging.Mark) err
 		if err := c.pace(batch.HeaderBytes); err != nil || !staging.HasMarks(h) {
 			return err
 		}
-		b, err := l.Read(nil, log.ReadRequest{
-			From: h.BaseOffset(), Bound: h.LastOffset() + 1, MaxBytes: h.Length(), MinOne: true,
-		})
+		b, err := c.s.readStaged(h)
 		if err != nil {
 			return err
 		}

@@ -160,13 +160,13 @@ func (p *Partition) lastRecords(kind progress.LogKind) map[batch.ProducerID]comp
 	return p.mu.producerState.LastRecords(kind)
 }
 
-// stagingSegmentBytesMax caps segment.bytes for a staging log. The active segment is never cleaned,
-// so its size is disk space that each partition may waste.
+// stagingSegmentBytesMax caps segment.bytes for a staging log. The active segment is cleaned only
+// daily, so its size is disk space that each partition may waste.
 const stagingSegmentBytesMax = 64 << 20
 
 // CleanStaging removes the data that no pending record needs from the staging log, once that data
-// is about as large as the pending records. Batches after the last checkpoint are left for a later
-// pass. It also deletes expired history.
+// is about as large as the pending records, and else daily. Batches after the last checkpoint are
+// left for a later pass. It also deletes expired history.
 func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error {
 	s := p.staging.Load()
 	if s == nil {
@@ -189,6 +189,9 @@ func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error 
 	if err := p.checkTrail(s.schedule, r.Pace); err != nil && !p.closed.Load() {
 		p.Logger().Warn("cannot tell whether the IDs of ended jobs are still needed; will retry",
 			zap.Error(err))
+	}
+	if err := s.schedule.CheckErasure(r.Pace); err != nil && !errors.Is(err, errCompactionEnded) {
+		p.Logger().Warn("cannot look for finished records to erase; will retry", zap.Error(err))
 	}
 	clean := p.cleanSingle
 	if p.isReplica() {

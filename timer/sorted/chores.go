@@ -13,11 +13,16 @@ const (
 )
 
 // Trim is called when cleaning has removed the finished records below a staging offset. It deletes
-// the files without pending records, and has those written again that have lost a quarter.
-func (s *Store) Trim(below entry.Offset, pendingIn func(r Range) int) {
+// the files without pending records, and has those written again that have lost a quarter, or
+// with isErasing any record.
+func (s *Store) Trim(below entry.Offset, isErasing bool, pendingIn func(r Range) int) {
 	s.remove(func(f *file) bool { return f.To <= below && pendingIn(f.Range) == 0 })
 	for _, f := range s.list() {
-		if f.To <= below && pendingIn(f.Range) < f.records*3/4 {
+		enough := f.records * 3 / 4
+		if isErasing {
+			enough = f.records
+		}
+		if f.To <= below && pendingIn(f.Range) < enough {
 			f.isSparse.Store(true)
 			s.hasChores.Store(true)
 		}

@@ -13,19 +13,16 @@ import (
 // trailCheckMs is the time between two checks of a trail.
 const trailCheckMs = 3_600_000
 
-// trailLapse sums up the marks below the staging offset readTo. Schedule.cleaning guards it.
-type trailLapse struct {
+// trailMarks sums up the marks below the staging offset readTo. Schedule.cleaning guards it.
+type trailMarks struct {
 	checkedAt UnixMs
 	readTo    Offset
 	// live has the highest mark of each partition that has records below it.
 	live map[int32]staging.Mark
-	// lapsedAt is the offset of the mark that has last emptied live, and cleanedTo is how far a pass
-	// has come since.
-	lapsedAt, cleanedTo Offset
 }
 
-func (t *trailLapse) add(at Offset, m staging.Mark) {
-	last, wasLive := t.live[m.Partition]
+func (t *trailMarks) add(m staging.Mark) {
+	last := t.live[m.Partition]
 	start := max(m.LogStart, last.LogStart)
 	if last.End > m.End {
 		m = last
@@ -33,20 +30,14 @@ func (t *trailLapse) add(at Offset, m staging.Mark) {
 	m.LogStart = start
 	if m.HasJobs() {
 		t.live[m.Partition] = m
-		return
-	}
-	delete(t.live, m.Partition)
-	if wasLive && len(t.live) == 0 {
-		t.lapsedAt, t.cleanedTo = at, 0
+	} else {
+		delete(t.live, m.Partition)
 	}
 }
 
-// needsPass reports whether a pass up to an offset would remove more of a lapsed trail.
-func (t *trailLapse) needsPass(to Offset) bool { return t.cleanedTo < min(t.lapsedAt, to) }
-
-// CheckTrail reads the new marks, so that Clean starts a pass if the trail has lapsed. It returns
-// those that keep the trail, which the leader should store again if their LogStart has risen. It
-// does nothing within trailCheckMs of the last check. The rules for calling Clean apply.
+// CheckTrail reads the new marks. It returns those that keep the trail, which the leader should
+// store again if their LogStart has risen. It does nothing within trailCheckMs of the last check.
+// The rules for calling Clean apply.
 func (s *Schedule) CheckTrail(pace func(bytes int) error) ([]staging.Mark, error) {
 	s.cleaning.Lock()
 	defer s.cleaning.Unlock()
@@ -63,8 +54,8 @@ func (s *Schedule) CheckTrail(pace func(bytes int) error) ([]staging.Mark, error
 	if t.live == nil {
 		t.live = map[int32]staging.Mark{}
 	}
-	err := c.eachMark(t.readTo, applied, func(at Offset, m staging.Mark) error {
-		t.add(at, m)
+	err := c.eachMark(t.readTo, applied, func(_ Offset, m staging.Mark) error {
+		t.add(m)
 		return nil
 	})
 	if err != nil {

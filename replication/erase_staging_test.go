@@ -1,0 +1,144 @@
+package replication
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// tend does the background work of a few minutes.
+func (n *node) tend() {
+	n.t.Helper()
+	for range 2 {
+		n.noError(n.CheckpointAll())
+		n.CleanStaging()
+		n.idle()
+	}
+}
+
+func (n *node) tendFor(d time.Duration) {
+	n.t.Helper()
+	n.tend()
+	for range d / (12 * time.Hour) {
+		n.advance(12 * time.Hour)
+		n.tend()
+	}
+}
+
+// wantOnDisk checks which of the texts any file has. The index erases IDs at its own pace.
+func (n *node) wantOnDisk(texts []string, want ...string) {
+	n.t.Helper()
+	n.noError(n.eraser.erase(n.t.Context()))
+	for _, text := range texts {
+		files := slices.DeleteFunc(filesWith(n.fs, "/data", text), func(path string) bool {
+			return strings.HasSuffix(text, "-id") && strings.HasPrefix(path, "/data/index/")
+		})
+		if len(files) > 0 != slices.Contains(want, text) {
+			n.t.Fatalf("node %d has %q in %q, and should have only %q", n.NodeID(), text, files, want)
+		}
+	}
+}
+
+var secrets = []string{"delivered-value", "delivered-id", "cancelled-value", "cancelled-id", "pending-value"}
+
+// finishSecrets leaves only the last of the secrets in a visible or pending record.
+func (n *node) finishSecrets() {
+	n.t.Helper()
+	n.sendAcked(0, "cancelled-value", inAMinute, "chronos-schedule-id=cancelled-id")
+	n.sendAcked(0, "pending-value", "chronos-schedule-delay=2592000000")
+	n.sendAcked(0, "delivered-value", dueNow, "chronos-schedule-id=delivered-id")
+	n.sendAcked(0, "", "chronos-schedule-cancel=cancelled-id")
+	_, err := n.part().DeleteRecords(n.t.Context(), partition.BeforeHighWatermark)
+	n.noError(err)
+}
+
+func TestFinishedRecordsLeaveAnIdleStagingLog(t *testing.T) {
+	for name, upset := range map[string]func(*node){
+		"running": (*node).idle, "restart": (*node).restart, "power cut": (*node).powerCut,
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := startNode(t)
+			n.finishSecrets()
+			n.tend()
+			n.wantOnDisk(secrets, secrets...)
+			upset(n)
+			n.tendFor(day)
+			n.wantOnDisk(secrets, "pending-value", "delivered-id", "cancelled-id") // History has the IDs.
+			upset(n)
+			n.tendFor(8 * day)
+			n.wantOnDisk(secrets, "pending-value")
+
+			upset(n)
+			staged := partition.NewProbe(n.part()).Log(progress.Staging)
+			end, segments := staged.End(), staged.SealedSegments()
+			n.tendFor(3 * day)
+			if staged.End() != end || !slices.Equal(staged.SealedSegments(), segments) {
+				t.Error("a staging log without finished records was cleaned again")
+			}
+			n.noError(n.CheckIndex("/scratch"))
+			n.advance(30 * day)
+			n.wantValues("pending-value")
+		})
+	}
+}
+
+func TestAFewFinishedRecordsLeaveSealedSegmentsAndSortedCopies(t *testing.T) {
+	n := startNode(t)
+	n.appendAcked(n.batch(-1, -1, rec{"delivered-value", at(10_000)}, rec{"later", at(864_000_000)}))
+	value := strings.Repeat(".", 7000)
+	for range 30 {
+		n.appendAcked(n.batch(-1, -1, rec{value, at(432_000_000)}, rec{value, at(864_000_000)}))
+	}
+	n.tend()
+	if n.Metrics().Schedules.SortedBytes == 0 {
+		t.Fatal("the records have no sorted copies")
+	}
+	n.advance(time.Minute)
+	_, err := n.part().DeleteRecords(t.Context(), partition.BeforeHighWatermark)
+	n.noError(err)
+	n.tendFor(day)
+	n.wantOnDisk([]string{"delivered-value"})
+	n.advance(10 * day)
+	if got := len(n.values()); got != 61 {
+		t.Errorf("%d records were delivered, want 61", got)
+	}
+}
+
+// One follower seals its last segment before the leader's pass, and the other one after it.
+func TestFinishedRecordsLeaveEveryReplicaOfAnIdleStagingLog(t *testing.T) {
+	c := startTrioWith(t, 1, TopicSpec{Partitions: 1, Configs: map[string]string{metadata.ConfigScheduleHistory: "0"}})
+	c.leader.finishSecrets()
+	order := slices.Insert(c.followers(), 1, c.leader)
+	tendAll := func() map[int32]int {
+		segments := map[int32]int{}
+		for _, n := range slices.Concat(order, order) {
+			c.stepFollower(n)
+			n.tend()
+			segments[n.NodeID()] = partition.NewProbe(n.part()).Log(progress.Staging).Segments()
+		}
+		return segments
+	}
+	tendAll()
+	c.leader.advance(time.Hour)
+	erased := tendAll()
+	end := partition.NewProbe(c.leader.part()).Log(progress.Staging).End()
+	for _, n := range order {
+		n.wantOnDisk(secrets, "pending-value")
+	}
+	c.leader.advance(2 * day)
+	if got := tendAll(); !maps.Equal(got, erased) ||
+		partition.NewProbe(c.leader.part()).Log(progress.Staging).End() != end {
+		t.Errorf("staging logs without finished records were cleaned again: %v segments after %v", got, erased)
+	}
+	c.powerCut(order[2])
+	c.transferTo(order[2])
+	c.leader.noError(c.leader.CheckIndex("/scratch"))
+	c.leader.advance(30 * day)
+	c.leader.wantValues("pending-value")
+}
