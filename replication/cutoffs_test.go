@@ -435,7 +435,7 @@ func TestTheIDsOfJobsStayWithinTheirBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.sendAcked(0, "a", dueNow, scheduleID)
-	if s := n.at(0).Schedule(); !s.MayHaveJob(staging.HashIDString("any other")) {
+	if s := n.at(0).Schedule(); !s.MayHaveJob([]byte("any other"), staging.HashIDString("any other")) {
 		t.Error("the filter was kept")
 	}
 	n.sendAcked(0, "", cancel)

@@ -92,9 +92,9 @@ func (s *Schedule) HasQueues() bool {
 // HasGroups returns false if no share group reads the partition now or has a dead job from it.
 func (s *Schedule) HasGroups() bool { return s.jobFloor.MayHaveGroups() || s.rows.mayHavePins() }
 
-// MayHaveJobs returns the ascending indexes of the hashes for which MayHaveJob is true. It is
-// several times faster than single calls.
-func (s *Schedule) MayHaveJobs(hashes []uint64) []int {
+// MayHaveJobs returns the ascending indexes of the IDs for which MayHaveJob is true. hashes belong
+// to the IDs. It is several times faster than single calls.
+func (s *Schedule) MayHaveJobs(ids []string, hashes []uint64) []int {
 	if len(hashes) == 0 {
 		return nil
 	}
@@ -102,27 +102,72 @@ func (s *Schedule) MayHaveJobs(hashes []uint64) []int {
 	if len(found) == len(hashes) {
 		return found
 	}
-	if pinned := s.rows.matchPins(hashes); len(pinned) > 0 {
-		before := len(found)
-		found = slices.Compact(slices.Sorted(slices.Values(append(found, pinned...))))
-		if s.limits.Paths != nil {
-			s.limits.Paths.NeededPins.Add(int64(len(found) - before))
-		}
+	pinned := slices.DeleteFunc(s.rows.matchPins(hashes), func(i int) bool {
+		_, isFound := slices.BinarySearch(found, i)
+		return isFound || !s.confirmPin(ids[i])
+	})
+	if len(pinned) > 0 {
+		found = slices.Sorted(slices.Values(append(found, pinned...)))
 	}
 	return found
 }
 
-// MayHaveJob returns false if no share group has an unfinished or dead job with the hashed ID. Only
-// a delivery or a pin changes that. It reads nothing from the disk.
-func (s *Schedule) MayHaveJob(hash uint64) bool {
-	if s.jobFloor.MayHave(hash) {
-		return true
+// MayHaveJob returns false if no share group has an unfinished or dead job with an unquoted ID.
+// Only a delivery or a pin changes that. It reads the disk if the ID may have a pin.
+func (s *Schedule) MayHaveJob(id []byte, hash uint64) bool {
+	return s.jobFloor.MayHave(hash) || s.rows.mayHavePin(hash) && s.confirmPin(string(id))
+}
+
+// confirmPin returns false if the filter of the pins has wrongly matched an ID.
+func (s *Schedule) confirmPin(id string) bool {
+	if s.rows.hasSummary() { // Otherwise the index may be recovering.
+		if isPinned, err := s.IsPinned(id); err == nil && !isPinned {
+			return false
+		}
 	}
-	isPinned := s.rows.mayHavePin(hash)
-	if isPinned && s.limits.Paths != nil {
+	if s.limits.Paths != nil {
 		s.limits.Paths.NeededPins.Add(1)
 	}
-	return isPinned
+	return true
+}
+
+// Unpinned has IDs that the filter of the pins matches wrongly. The zero value has none.
+type Unpinned struct {
+	asOf PinVersion
+	ids  map[string]bool
+}
+
+// FindUnpinned does the reads for later calls of MayHaveJobBy with unquoted IDs.
+func (s *Schedule) FindUnpinned(ids []string) (u Unpinned) {
+	if !s.rows.mayHavePins() {
+		return u
+	}
+	u.asOf = s.PinVersion()
+	for _, id := range ids {
+		if s.rows.mayHavePin(idfilter.Hash(id)) && !s.confirmPin(id) {
+			if u.ids == nil {
+				u.ids = map[string]bool{}
+			}
+			u.ids[id] = true
+		}
+	}
+	return u
+}
+
+// MayHaveJobBy is MayHaveJob for a caller that must not read the disk.
+func (s *Schedule) MayHaveJobBy(u Unpinned, id []byte, hash uint64) bool {
+	return s.jobFloor.MayHave(hash) ||
+		s.rows.mayHavePin(hash) && (!u.ids[string(id)] || u.asOf != s.PinVersion())
+}
+
+// PinVersion returns the argument for MayHaveGotJob.
+func (s *Schedule) PinVersion() PinVersion { return s.rows.pinVersion() }
+
+// MayHaveGotJob returns false if MayHaveJob is still false for all hashed IDs. since must precede
+// those calls. It reads nothing from the disk.
+func (s *Schedule) MayHaveGotJob(hashes []uint64, since PinVersion) bool {
+	return len(hashes) > 0 && (len(s.jobFloor.Matches(hashes)) > 0 ||
+		s.PinVersion() != since && len(s.rows.matchPins(hashes)) > 0)
 }
 
 // LowerFloor announces that a share group needs the records from an offset on, or soon will.

@@ -10,8 +10,15 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// risenMax bounds Risen.IDs.
-const risenMax = 65_536
+const (
+	// risenMax bounds Risen.IDs.
+	risenMax = 65_536
+	// pinFilterBytesMax suits 262,144 pins. More take no further memory, but more reads of the index.
+	pinFilterBytesMax = 512 << 10
+)
+
+// PinVersion changes whenever a leader may have got a pin.
+type PinVersion uint64
 
 // rows is what a leader has in memory about the rows in its index. Until it has a summary, any ID
 // may have a row.
@@ -25,6 +32,7 @@ type rows struct {
 		// ready is nil until the rows have been read, and next unless they are being read.
 		ready, next *rowSummary
 		risen       Risen
+		pinVersion  PinVersion
 	}
 }
 
@@ -40,18 +48,19 @@ func (r *rows) forget() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.ready, r.mu.next, r.mu.risen = nil, nil, Risen{}
+	r.mu.pinVersion++
 }
 
 // setEmpty installs the summary of an index without rows.
 func (r *rows) setEmpty() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.ready = &rowSummary{}
+	r.mu.ready = newRowSummary()
 }
 
 // beginSummary returns a new summary for addPage and endSummary. It supersedes an unfinished one.
 func (r *rows) beginSummary() *rowSummary {
-	next := &rowSummary{}
+	next := newRowSummary()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.next = next
@@ -95,6 +104,9 @@ func (r *rows) addChanged(changed []index.Row) (hasRisen bool) {
 	for i := range changed {
 		mu.ready.add(&changed[i])
 		mu.next.add(&changed[i])
+		if changed[i].PinnedAt != 0 {
+			mu.pinVersion++
+		}
 		if changed[i].HasRisen {
 			mu.risen.Add(risenOf(&changed[i]))
 		}
@@ -142,6 +154,12 @@ func (r *rows) mayHavePins() bool {
 	return r.mu.ready == nil || r.mu.ready.hasPins
 }
 
+func (r *rows) pinVersion() PinVersion {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.pinVersion
+}
+
 func (r *rows) mayHavePin(hash uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -182,11 +200,16 @@ func (r *rows) appendLengths(lengths []int, id []byte) []int {
 
 // rowSummary rules out the IDs that have no row, without a read of the index.
 type rowSummary struct {
-	cutoffs, pins       idfilter.Filter
+	cutoffs             idfilter.Filter
+	pins                *idfilter.Filter
 	hasCutoffs, hasPins bool
 	hasPrefixes         bool
 	hasPrefixOf         [staging.CommandIDMax + 1]bool // by length
 	mark                staging.Mark
+}
+
+func newRowSummary() *rowSummary {
+	return &rowSummary{pins: idfilter.NewBounded(pinFilterBytesMax)}
 }
 
 func (m *rowSummary) add(r *index.Row) {

@@ -64,7 +64,7 @@ func (p *Partition) keepDueLocked(
 	delivers := !s.IsPaused() && p.trustsClock() && p.hasRoom()
 	k := staging.Keeping{
 		UndeliveredEnd: due.PendingEnd, MayDetach: delivers, DetachedVoid: st.cfg.RemembersJobs,
-		ReplacesJobs: st.cfg.ReplacesJobs, FindVoids: st.findVoids(func(uint64) bool { return true }),
+		ReplacesJobs: st.cfg.ReplacesJobs, FindVoids: st.findVoids(func([]byte) bool { return true }),
 		Here: staging.SupersededRef{Partition: p.index, Before: p.nextPosition()},
 	}
 	if !delivers {

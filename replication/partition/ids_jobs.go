@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/idfilter"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -25,6 +26,7 @@ type voiding struct {
 	isOn bool
 	// here and elsewhere say that this partition and others may get cutoffs.
 	here, elsewhere bool
+	unpinned        timer.Unpinned
 }
 
 // voidingIDs returns the IDs whose jobs the batch ends.
@@ -57,7 +59,7 @@ func (p *Partition) findJobs(ids []string, hashes []uint64, pending []string, n 
 		}
 		n.Jobs[id] = recordid.AppendRef(n.Jobs[id], here)
 	}
-	for _, i := range s.MayHaveJobs(hashes) {
+	for _, i := range s.MayHaveJobs(ids, hashes) {
 		add(ids[i])
 	}
 	for _, id := range pending {
@@ -138,13 +140,24 @@ func (p *Partition) planVoiding(st *appendState) error {
 		n.SupersedeJobs()
 	}
 	if v.here {
-		n.Marks = p.appendOwnMark(n.Marks, s)
+		n.Marks, v.unpinned = p.appendOwnMark(n.Marks, s), s.FindUnpinned(st.voidingIDs())
 	}
 	return p.storeMarks(n.Marks)
 }
 
+// findVoidsLocked is findVoids for a batch that is built under mu.
+func (st *appendState) findVoidsLocked(s *timer.Schedule) staging.FindVoids {
+	if !st.voiding.here {
+		return st.findVoids(nil)
+	}
+	return st.findVoids(func(id []byte) bool {
+		id = batch.WithoutQuotes(id)
+		return s.MayHaveJobBy(st.voiding.unpinned, id, idfilter.HashBytes(id))
+	})
+}
+
 // findVoids returns staging.Plan.FindVoids. The result of mayHaveJob holds only under mu.
-func (st *appendState) findVoids(mayHaveJob func(hash uint64) bool) staging.FindVoids {
+func (st *appendState) findVoids(mayHaveJob func(id []byte) bool) staging.FindVoids {
 	if !st.voiding.here && !st.voiding.elsewhere {
 		return nil
 	}
@@ -152,7 +165,7 @@ func (st *appendState) findVoids(mayHaveJob func(hash uint64) bool) staging.Find
 		if !cancels && !st.cfg.ReplacesJobs {
 			return 0
 		}
-		if st.voiding.here && mayHaveJob(staging.HashID(id)) {
+		if st.voiding.here && mayHaveJob(id) {
 			v |= staging.VoidsHere
 		}
 		if len(st.scheduleIDs.Jobs[string(id)]) > 0 {
@@ -169,10 +182,13 @@ type jobCheck struct {
 	// isCautious rules out nothing, so that a second attempt cannot fail.
 	isCautious bool
 	ruledOut   []uint64
+	pins       timer.PinVersion // from before the first check
 }
 
-func (c *jobCheck) mayHaveJob(hash uint64) bool {
-	if c.isCautious || c.s.MayHaveJob(hash) {
+func (c *jobCheck) mayHaveJob(id []byte) bool {
+	id = batch.WithoutQuotes(id)
+	hash := idfilter.HashBytes(id)
+	if c.isCautious || c.s.MayHaveJob(id, hash) {
 		return true
 	}
 	c.ruledOut = append(c.ruledOut, hash)
@@ -189,11 +205,11 @@ func (p *Partition) mayHaveMissedMark(s *timer.Schedule, lookup entry.Position) 
 }
 
 // holdsLocked reports whether the batch may still be appended.
-func (c *jobCheck) holdsLocked() bool { return len(c.s.MayHaveJobs(c.ruledOut)) == 0 }
+func (c *jobCheck) holdsLocked() bool { return !c.s.MayHaveGotJob(c.ruledOut, c.pins) }
 
 // withJobCheck calls try, and again if that returns timer.ErrFenced.
 func withJobCheck(s *timer.Schedule, try func(*jobCheck) error) error {
-	if err := try(&jobCheck{s: s}); !errors.Is(err, timer.ErrFenced) {
+	if err := try(&jobCheck{s: s, pins: s.PinVersion()}); !errors.Is(err, timer.ErrFenced) {
 		return err
 	}
 	return try(&jobCheck{s: s, isCautious: true})

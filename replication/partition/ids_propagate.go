@@ -379,7 +379,7 @@ func (p *Partition) neededCommands(
 	for _, c := range all {
 		hash := staging.HashID(c.ID)
 		if c.Op.VoidsByID() {
-			if !check.mayHaveJob(hash) && !p.mayHaveMissedMark(check.s, c.Key.Position) {
+			if !check.mayHaveJob(c.ID) && !p.mayHaveMissedMark(check.s, c.Key.Position) {
 				continue
 			}
 			info.Voids = staging.VoidsHere

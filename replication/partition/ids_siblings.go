@@ -242,7 +242,7 @@ func (p *Partition) findUnmatched(st *appendState) error {
 	for _, id := range n.Cancelled {
 		_, inTxn := n.InTxn[id]
 		mayHaveJob := hasQueue &&
-			(len(n.Jobs[id]) > 0 || s != nil && s.MayHaveJob(staging.HashIDString(id)))
+			(len(n.Jobs[id]) > 0 || s != nil && s.MayHaveJob([]byte(id), staging.HashIDString(id)))
 		if !inTxn && !known[id] && len(n.Superseded[id]) == 0 && !mayHaveJob {
 			n.Unmatched = append(n.Unmatched, id)
 		}

@@ -172,7 +172,7 @@ func (p *Partition) appendCancellation(
 	}
 	defer unlock()
 	mayHaveJob := st.voiding.elsewhere || st.hasForgottenJobs() ||
-		st.voiding.here && p.Schedule().MayHaveJob(staging.HashIDString(id))
+		st.voiding.here && p.Schedule().MayHaveJob([]byte(id), staging.HashIDString(id))
 	if err != nil || len(st.scheduleIDs.Unmatched) > 0 && !mayHaveJob {
 		return nil, 0, err
 	}

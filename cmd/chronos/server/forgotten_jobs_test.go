@@ -85,7 +85,9 @@ func (s *forgetfulServer) forget(hasQueue bool, ids ...string) {
 		} else {
 			s.addEnd()
 		}
-		return !slices.ContainsFunc(ids, func(id string) bool { return schedule.MayHaveJob(staging.HashIDString(id)) })
+		return !slices.ContainsFunc(ids, func(id string) bool {
+			return schedule.MayHaveJob([]byte(id), staging.HashIDString(id))
+		})
 	})
 }
 
