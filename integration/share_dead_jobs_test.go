@@ -79,19 +79,16 @@ func TestDeadLetterKeepsTheRecordToWhichItPoints(t *testing.T) {
 	})
 }
 
-func TestDeadLetterKeepsItsRecordInAnOrdinaryTopicUnlessThatRefuses(t *testing.T) {
-	onNodeAndCluster(t, func(q watchedQueue) {
-		q.configure("errors.deadletterqueue.copy.record.enable=false")
-		q.put("65", "0")
-		q.work(exitWithValue, "0", "65")
-		q.awaitDeadLetters(1)
-		q.must("topic", "alter", q.topic, "--config", "retention.ms=1")
-		q.awaitDoctor(true, fmt.Sprintf("%s-0 waits for a dead job of group %q at offset 0", q.topic, q.group))
-		q.awaitLogStarts(0, 1, 0)
-		q.must("topic", "alter", q.topic, "--config", "chronos.share.retention.wait=false")
-		q.awaitLogStarts(1, 1, 0)
-		q.want(`"sent":0,"others":0,"lost":1,"left":0`, q.redrive("-o", "json")...)
-	})
+func TestDeadLetterKeepsNothingInAnOrdinaryTopic(t *testing.T) {
+	t.Parallel()
+	q := newWatchedQueue(t, 1)
+	q.configure("errors.deadletterqueue.copy.record.enable=false")
+	q.put("65")
+	q.work(exitWithValue, "65")
+	q.awaitDeadLetters(1)
+	q.must("topic", "alter", q.topic, "--config", "retention.ms=1")
+	q.awaitLogStarts(1, 0, 0)
+	q.want(`"sent":0,"others":0,"lost":1,"left":0`, q.redrive("-o", "json")...)
 }
 
 // The dead letters are larger than what one request may read, and compress well.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // TestProducersExpireAtTheConfiguredTime retries a batch before and after its producer has expired.
@@ -22,7 +21,7 @@ func TestProducersExpireAtTheConfiguredTime(t *testing.T) {
 	n.Manager = m
 	sendAfter := func(idle time.Duration, id batch.ProducerID, value string) {
 		n.clock.Advance(idle)
-		if err := n.part().EnforceRetention(partition.RetentionLimit{KeepFrom: math.MaxInt64}, nil); err != nil {
+		if err := n.part().EnforceRetention(math.MaxInt64, nil); err != nil {
 			t.Fatal(err)
 		}
 		n.append(n.batch(id, 0, rec{value: value}))

@@ -64,14 +64,8 @@ type site struct {
 
 func newSite(t *testing.T, teams ...string) site {
 	t.Helper()
-	return newSiteWith(t, nil, teams...)
-}
-
-func newSiteWith(t *testing.T, moreFlags []string, teams ...string) site {
-	t.Helper()
 	flags, passwordFile := enforcing(t)
-	flags = append(append(flags, moreFlags...), "--kafka-protocol=sasl_plaintext")
-	s := site{t, start(t, t.TempDir(), flags...), t.TempDir()}
+	s := site{t, start(t, t.TempDir(), append(flags, "--kafka-protocol=sasl_plaintext")...), t.TempDir()}
 	t.Cleanup(func() { s.server.stop(t, syscall.SIGKILL) })
 	s.addProfile("admin", passwordFile)
 	for _, team := range teams {

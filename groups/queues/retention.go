@@ -126,8 +126,6 @@ type Expiring struct {
 	Config       metadata.TopicConfig
 	Epoch        batch.LeaderEpoch
 	Start, Limit batch.Offset
-	// WaitsForPointers is the result of metadata.Topic.WaitsForPointers.
-	WaitsForPointers bool
 	// Held says why Limit was lowered, if an operator should know.
 	Held string
 
@@ -158,7 +156,6 @@ func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
 			all = append(all, &Expiring{
 				Key: KeyOf(topic, p.Index()), Topic: topic.Name, Config: m.n.o.Replicas.ConfigOf(topic),
 				Epoch: p.LeaderEpoch(), Start: p.LogStart(), Limit: limit, p: p,
-				WaitsForPointers: topic.WaitsForPointers(),
 			})
 		}
 		limits[p] = 0

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -203,7 +202,7 @@ func (d *tiering) collect(m *machine, index int32, freezeIn int) *tierJob {
 func (d *tiering) retain(m *machine, index int32) *tierJob {
 	return d.runJob(m, index, "retention", 0, func(j *tierJob) error {
 		d.allowRetention(j.p, index)
-		return j.p.EnforceRetention(partition.RetentionLimit{KeepFrom: math.MaxInt64}, nil)
+		return j.p.EnforceRetention(0, nil)
 	})
 }
 

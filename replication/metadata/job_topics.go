@@ -59,23 +59,6 @@ func (t *Topic) WaitsByDefault() bool {
 	return t.Config.AcceptsDeadLetters && !isSet
 }
 
-// WaitsForPointers reports whether retention keeps a record for a dead job whose dead letter only
-// points to it. Any reader can cause one, so the topic's own ConfigRetentionWaits can refuse that.
-func (t *Topic) WaitsForPointers() bool {
-	_, isSet := t.Configs[ConfigRetentionWaits]
-	return !isSet || t.Config.RetentionWaitsForShares
-}
-
-// HasDeadLetterTopic reports whether any topic accepts dead letters.
-func (m *Image) HasDeadLetterTopic() bool {
-	for t := range m.EachTopic() {
-		if t.Config.AcceptsDeadLetters {
-			return true
-		}
-	}
-	return false
-}
-
 // CheckJobs rejects an effective config that would let compaction delete the topic's jobs.
 func (t *Topic) CheckJobs(c *TopicConfig) error {
 	if !t.HoldsJobs() || !c.CleanupCompact {

@@ -18,22 +18,15 @@ import (
 // copied from the hidden staging log to the partition log. To settle a delivery is to record it in
 // the staging log, after which it may be deleted.
 
-// RetentionLimit keeps the records that share groups need. The zero value keeps all records.
-type RetentionLimit struct {
-	// KeepFrom is the first offset that retention must keep.
-	KeepFrom batch.Offset
-	// CoversJobs means that the topic held jobs when KeepFrom was decided.
-	CoversJobs bool
-}
-
 // EnforceRetention expires idle producers, closes the files of unused segments, and deletes the
-// segments of the partition log that exceed retention.ms or retention.bytes, up to a limit.
+// segments of the partition log that exceed retention.ms or retention.bytes. If the topic holds
+// jobs, records from shareLimit on are kept.
 //
 // Before a delivered batch is deleted, a settlement for it is made durable in the staging log.
 // Until then the batch is the only evidence of the delivery. If the batch were deleted without a
 // settlement, a schedule index rebuilt from the two logs would consider the record pending and
 // deliver it again.
-func (p *Partition) EnforceRetention(limit RetentionLimit, quit <-chan struct{}) error {
+func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct{}) error {
 	p.work.Lock()
 	defer p.work.Unlock()
 	if p.closed.Load() {
@@ -51,10 +44,10 @@ func (p *Partition) EnforceRetention(limit RetentionLimit, quit <-chan struct{})
 	if !p.isLeader.Load() { // The leader decides the log start offset.
 		return ignoreNotCheckpointed(p.advanceStartLocked(p.LocalStart(), quit))
 	}
-	if cfg.HoldsJobs() && !limit.CoversJobs {
-		limit.KeepFrom = 0
+	if !cfg.HoldsJobs() {
+		shareLimit = math.MaxInt64
 	}
-	return p.retainLocked(p.retentionPointLocked(cfg, limit.KeepFrom), quit)
+	return p.retainLocked(p.retentionPointLocked(cfg, shareLimit), quit)
 }
 
 // retainLocked deletes the records below expired, and the local copies that a tiered partition does

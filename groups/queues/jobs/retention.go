@@ -86,7 +86,7 @@ func (n *Service) guardDeadJobs(ctx context.Context, all []*queues.Expiring) {
 	var scans []func()
 	var waiting []*queues.Expiring
 	for _, e := range all {
-		if e.Limit > e.Start && e.WaitsForPointers {
+		if e.Limit > e.Start && e.Config.RetentionWaitsForShares {
 			waiting = append(waiting, e)
 		}
 		if e.Limit > e.Start && e.Config.AcceptsDeadLetters {

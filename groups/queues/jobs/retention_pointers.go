@@ -11,7 +11,8 @@ import (
 )
 
 // This file keeps retention from deleting the record of a dead job whose dead letter only points
-// to it. Such a dead letter is a pointer.
+// to it. Such a dead letter is a pointer. It keeps records only in a topic whose retention waits
+// for its share groups, because any reader of a topic can cause one.
 
 // pointerScan knows a group's pointers below next, in one partition of its dead-letter topic. Its
 // size depends on the partitions that the group reads, and not on the dead jobs.
