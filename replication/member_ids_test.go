@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -88,4 +89,48 @@ func TestIDReusedInOtherLog(t *testing.T) {
 	c.transferTo(f)
 	f.sendIDs(-1, "a")
 	f.wantValues("a!", "a")
+}
+
+func TestANewLeaderLooksUpIDsInAPartitionThatItHasMissed(t *testing.T) {
+	c := startTrio(t)
+	n, f, other := c.leader, c.followers()[0], c.followers()[1]
+	c.catchUp()
+	c.stale = f
+	spec := GrowSpec{ID: n.topic.ID, Partitions: 2, Assignment: [][]int32{{other.NodeID(), n.NodeID(), f.NodeID()}}}
+	var grown *metadata.Topic
+	c.must(n.changeCluster(t.Context(), false, func(image *metadata.Image) (commands []metadata.Command, err error) {
+		commands, grown, err = n.planGrowth(image, spec)
+		return commands, err
+	}))
+	if grown.Partitions[1].Group == trioGroup {
+		t.Fatal("the new partition should be in another Raft group")
+	}
+	c.until("the new partition has a leader", func() bool { return n.at(1).IsLeader() || other.at(1).IsLeader() })
+	if other.at(1).IsLeader() {
+		n = other
+	}
+	c.until("the record is acknowledged", n.sendTo(1, "cancelled", inAMinute, scheduleID).IsDone)
+	c.transferTo(f)
+	_, err := f.part().Append(t.Context(), f.record("", cancel), partition.AppendOptions{})
+	_, byOperator := f.part().CancelID(t.Context(), "reminder-7", false)
+	if !errors.Is(err, partition.ErrNotEnoughReplicas) || !errors.Is(byOperator, partition.ErrNotEnoughReplicas) {
+		t.Fatalf("without the current metadata, cancellations give %v and %v", err, byOperator)
+	}
+	c.syncMetadata()
+	c.until("it knows the new partition's leader", func() bool {
+		return f.broker.View().LeaderOf(grown, 1).Node == n.NodeID()
+	})
+	f.sendAcked(0, "", cancel)
+	n.advance(2 * time.Minute)
+	n.topic = grown
+	n.wantAll()
+}
+
+func TestANewLeaderAcceptsIDsWithoutTheMetadataQuorum(t *testing.T) {
+	c := startTrio(t)
+	f := c.followers()[0]
+	c.catchUp()
+	c.stale = f
+	c.transferTo(f)
+	f.sendAcked(0, "kept", inAMinute, scheduleID)
 }

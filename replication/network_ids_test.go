@@ -48,6 +48,15 @@ func withIDs(t *testing.T, test func(c *idCluster)) {
 			return len(c.led[0]) == 4 && len(c.led[1]) == 4 && len(c.led[2]) == 4
 		})
 		s.awaitInSync(c.brokers...)
+		for _, led := range c.led { // A Raft group serves rounds once a first lookup has stored the partition count.
+			ended := make(chan error, 1)
+			go func() {
+				_, err := led[0].CancelID(s.t.Context(), "nothing", false)
+				ended <- err
+			}()
+			s.until("the first lookup has ended", func() bool { synctest.Wait(); return len(ended) > 0 })
+			s.must(nil, <-ended)
+		}
 		test(c)
 	})
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// Bounds have versionTiered only if they have a Tier.
-const version, versionTiered = 1, 2
+// Bounds have versionTiered only if they have a Tier. versionCounted and Partitions, unless that is
+// 0, precede either version.
+const version, versionTiered, versionCounted = 1, 2, 3
 
 // ErrFormat means that encoded bounds are malformed or have an unknown version.
 var ErrFormat = errors.New(
@@ -38,6 +39,9 @@ type Bounds struct {
 	// Raft entry that carries these bounds. It is 0 if unknown.
 	AppendedBy dedup.UnixMs
 	Tier       Tier
+	// Partitions is the topic's partition count with which the Raft group has last responded to an ID
+	// lookup, or 0. Only the topic's first partition in the Raft group has it.
+	Partitions int32
 }
 
 // Append appends the encoded bounds to p. The encoding is never empty.
@@ -45,6 +49,9 @@ func (b *Bounds) Append(p []byte) []byte {
 	unpropagated := batch.Offset(0)
 	if b.HasUnpropagated {
 		unpropagated = b.UnpropagatedFrom + 1
+	}
+	if b.Partitions > 0 {
+		p = binary.AppendUvarint(append(p, versionCounted), uint64(b.Partitions))
 	}
 	if b.Tier == (Tier{}) {
 		p = append(p, version)
@@ -80,7 +87,12 @@ func Read(p []byte) (Bounds, error) {
 	d := varint.NewReader(p)
 	offset := func() batch.Offset { return batch.Offset(d.Unsigned(math.MaxInt64)) }
 	var b Bounds
-	if v := d.Byte(); v != version {
+	v := d.Byte()
+	if v == versionCounted {
+		b.Partitions = int32(d.Unsigned(math.MaxInt32))
+		v = d.Byte()
+	}
+	if v != version {
 		d.Require(v == versionTiered)
 		b.Tier = readTier(&d)
 	}

@@ -11,6 +11,8 @@ import (
 var samples = []Bounds{
 	{},
 	{HasUnpropagated: true},
+	{Start: 4, Partitions: 300},
+	{Partitions: 2, Tier: Tier{Generation: 1}},
 	{
 		Start: 1, CompactableTo: 300, CleanableTo: 1 << 40, HasUnpropagated: true, UnpropagatedFrom: 7,
 		AppendedBy:  1_700_000_001_000,

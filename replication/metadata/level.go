@@ -37,6 +37,9 @@ var FeatureInheritingEdits = Feature{7, "keeping an edited recurring record in i
 // could not change such a progress, and would send it to clients that cannot decode it.
 var FeatureLargeProgress = Feature{7, "finishing many separate dead jobs"}
 
+// FeaturePartitionCounts lets the bounds of a partition carry its topic's partition count.
+var FeaturePartitionCounts = Feature{7, "telling later leaders of a topic's added partitions"}
+
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }
 

@@ -101,9 +101,14 @@ func (p *Partition) lookUpRemote(
 func (p *Partition) sendLookup(
 	ctx context.Context, l *recordid.Lookup,
 ) ([]*recordid.LookupResult, error) {
-	remote := p.siblings().remote.Load()
+	n := p.siblings()
+	known := len(n.all()) // It is read first, because SetRemote precedes Set.
+	remote := n.remote.Load()
 	if remote == nil {
 		return nil, nil
+	}
+	if err := p.CheckPartitionCount(known); err != nil {
+		return nil, err
 	}
 	found, err := (*remote).Lookup(ctx, l)
 	for _, f := range found {
@@ -164,6 +169,9 @@ func (n *Siblings) HandleLookup(
 	ctx context.Context, l *recordid.Lookup, mayWait bool,
 ) (*recordid.LookupResult, error) {
 	first, err := n.leadership(l)
+	if err == nil {
+		err = first.storeCount(ctx, len(n.all()))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +194,7 @@ func (n *Siblings) HandleLookup(
 // or would have to wait. The result counts only if a quorum confirms the leader of term.
 func (n *Siblings) TryLookup(l *recordid.Lookup, term raftgroup.Term) *recordid.LookupResult {
 	first, err := n.leadership(l)
-	if err != nil || raftgroup.Term(first.epoch) != term {
+	if err != nil || raftgroup.Term(first.epoch) != term || !first.p.hasCount(len(n.all())) {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(context.Background())

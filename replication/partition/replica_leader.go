@@ -388,6 +388,7 @@ func (p *Partition) commitBoundsLocked(text string) error {
 	s.committed, s.committedText = b, text
 	p.publishTier(b.Tier)
 	p.committedStart.Store(int64(b.Start))
+	p.committedCount.Store(b.Partitions)
 	p.wakeWaitersLocked()
 	if !p.isLeader.Load() && b.Start > p.log.Start() {
 		p.node.RequestCheckpoint(p)
