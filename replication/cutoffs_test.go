@@ -251,7 +251,7 @@ func TestAPinKeepsADeadJobWithinReach(t *testing.T) {
 		n.setFloor(allFinished)
 		if !byPrefix {
 			n.sendAcked(1, "", cancel)
-		} else if err := n.at(0).CancelJobsByPrefix(t.Context(), "reminder-", nil); err != nil {
+		} else if _, err := n.at(0).CancelJobsByPrefix(t.Context(), "reminder-", nil); err != nil {
 			t.Fatal(err)
 		}
 		n.advance(pinMs * time.Millisecond / 2)
@@ -270,7 +270,7 @@ func TestAPrefixVoidsOnlyItsEarlierJobs(t *testing.T) {
 	for _, id := range []string{"user-1", "user-1/a", "user-", "user-2/a"} {
 		n.sendAcked(0, id, dueNow, "chronos-schedule-id="+id)
 	}
-	if err := n.at(0).CancelJobsByPrefix(t.Context(), "user-1", nil); err != nil {
+	if _, err := n.at(0).CancelJobsByPrefix(t.Context(), "user-1", nil); err != nil {
 		t.Fatal(err)
 	}
 	n.sendAcked(0, "later", dueNow, "chronos-schedule-id=user-1/a")

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -59,6 +61,44 @@ func (p *Partition) outdateAllParentsLocked(end batch.Offset) {
 	p.mu.prefixEnd, p.mu.prefixEpoch = end, p.LeaderEpoch()
 	for _, check := range p.mu.parentChecks {
 		check.isStale = true
+	}
+}
+
+// prefixWatchesMax bounds the watches of a partition. The loss of one costs a cancellation a round.
+const prefixWatchesMax = 16
+
+// prefixWatch tells a cancellation by prefix whether a chain has grown since its last round.
+type prefixWatch struct {
+	prefix string
+	// quietFrom is a position from which the partition has accepted no successor with the prefix.
+	quietFrom entry.Position
+}
+
+// watchPrefixLocked is called before a cancellation by prefix is appended, and returns quietFrom.
+func (p *Partition) watchPrefixLocked(prefix string) entry.Position {
+	w, all := prefixWatch{prefix, p.nextPosition()}, p.mu.prefixWatches
+	if i := slices.IndexFunc(all, func(w prefixWatch) bool { return w.prefix == prefix }); i >= 0 {
+		if all[i].quietFrom.Epoch == w.quietFrom.Epoch { // Otherwise another leader has come between.
+			w = all[i]
+		}
+		all = slices.Delete(all, i, i+1)
+	} else if len(all) == prefixWatchesMax {
+		all = slices.Delete(all, 0, 1)
+	}
+	all = append(all, w)
+	p.mu.prefixWatches = all
+	return w.quietFrom
+}
+
+// noteSuccessorsLocked is called before each attempt to append a batch whose parents are known.
+func (p *Partition) noteSuccessorsLocked(st *appendState) {
+	for i := range p.mu.prefixWatches {
+		w := &p.mu.prefixWatches[i]
+		if slices.ContainsFunc(st.scheduleIDs.Successors, func(s staging.Successor) bool {
+			return strings.HasPrefix(s.ID, w.prefix) && !st.parents.orphans[s]
+		}) {
+			w.quietFrom = p.nextPosition()
+		}
 	}
 }
 

@@ -85,27 +85,29 @@ func (p *Partition) PinJobs(ctx context.Context, ids []string) (next entry.Posit
 }
 
 // CancelJobsByPrefix voids the delivered records whose schedule IDs have a prefix. Unless end is
-// nil, it spares the records from that position on.
+// nil, it spares the records from that position on. Two calls have the same result only if the
+// partition has accepted no successor with the prefix between them.
 func (p *Partition) CancelJobsByPrefix(
 	ctx context.Context, prefix string, end *entry.Position,
-) error {
+) (quietFrom entry.Position, _ error) {
 	if p.scheduleWithQueues() == nil || len(prefix) > staging.CommandIDMax {
-		return nil
+		return quietFrom, nil
 	}
 	if end != nil && (end.Offset == 0 || p.IsStagingEmpty()) {
-		return nil
+		return quietFrom, nil
 	}
-	_, err := p.runCommands(ctx, func(s *stagingState) (*timer.CommandFuture, error) {
-		return p.appendPrefixCutoff(s, prefix, end)
+	_, err := p.runCommands(ctx, func(s *stagingState) (future *timer.CommandFuture, err error) {
+		future, quietFrom, err = p.appendPrefixCutoff(s, prefix, end)
+		return future, err
 	})
-	return err
+	return quietFrom, err
 }
 
 // appendPrefixCutoff takes the cutoff under the lock of the append. A successor is then either
 // below it, or looks up its parent again.
 func (p *Partition) appendPrefixCutoff(
 	s *stagingState, prefix string, limit *entry.Position,
-) (future *timer.CommandFuture, _ error) {
+) (future *timer.CommandFuture, quietFrom entry.Position, _ error) {
 	commands := []staging.Command{{Op: staging.OpCancelJobsByPrefix, ID: []byte(prefix)}}
 	now := clock.ToMs(p.node.Clock.Now())
 	_, reached, err := p.appendOwn(nil, ownAppend{
@@ -115,7 +117,7 @@ func (p *Partition) appendPrefixCutoff(
 			if limit != nil && limit.Compare(cutoff) < 0 {
 				cutoff = *limit
 			}
-			commands[0].Key.Position = cutoff
+			commands[0].Key.Position, quietFrom = cutoff, p.watchPrefixLocked(prefix)
 			return staging.BuildCommands(now, commands), nil
 		},
 		onAppended: func(base, end batch.Offset) {
@@ -126,7 +128,7 @@ func (p *Partition) appendPrefixCutoff(
 	if err == nil {
 		p.notifyAppended(progress.Staging, reached)
 	}
-	return future, err
+	return future, quietFrom, err
 }
 
 // CancelID cancels a schedule ID for an operator, as a produced cancellation does. isLocal leaves

@@ -26,15 +26,27 @@ type IDCancellation struct {
 	Reach *Reach `json:"Reach,omitempty"`
 }
 
+// prefixRoundsMax bounds the rounds of a cancellation by prefix.
+const prefixRoundsMax = 16
+
+// idResult is a leader's response to an IDCancellation.
+type idResult struct {
+	Result
+	// QuietFrom has the result of Partition.CancelJobsByPrefix for each partition. A leader without
+	// metadata.FeatureChains omits it, and has no successors.
+	QuietFrom map[int32]entry.Position `json:"quiet_from,omitempty"`
+}
+
 var (
-	cancelIDOp = fanOut[IDCancellation, Result]{"cancel ID", cancelIDAsLeader}
+	cancelIDOp = fanOut[IDCancellation, idResult]{"cancel ID", cancelIDAsLeader}
 	// cancelCountedOp has a name that version 0.6.0 refuses, because it would ignore the Reach.
-	cancelCountedOp = fanOut[IDCancellation, Result]{"cancel counted IDs", cancelIDAsLeader}
+	cancelCountedOp = fanOut[IDCancellation, idResult]{"cancel counted IDs", cancelIDAsLeader}
 )
 
-func cancelIDAsLeader(ctx context.Context, n *leaderView, c IDCancellation) (Result, error) {
-	r, parts := Result{Done: true}, slices.Collect(maps.Values(n.parts))
-	err := inParallel(len(parts), n.atOnce, func(i int) error {
+func cancelIDAsLeader(ctx context.Context, n *leaderView, c IDCancellation) (idResult, error) {
+	r, parts := idResult{Result: Result{Done: true}}, slices.Collect(maps.Values(n.parts))
+	quietFrom := make([]entry.Position, len(parts))
+	err := inParallel(len(parts), n.atOnce, func(i int) (err error) {
 		switch p := parts[i]; {
 		case p.err != nil:
 			return p.err
@@ -43,7 +55,8 @@ func cancelIDAsLeader(ctx context.Context, n *leaderView, c IDCancellation) (Res
 			if c.Reach != nil {
 				end = new(c.Reach.Partitions[p.Index()].End)
 			}
-			if err := p.CancelJobsByPrefix(ctx, string(c.ID), end); err != nil {
+			quietFrom[i], err = p.CancelJobsByPrefix(ctx, string(c.ID), end)
+			if err != nil {
 				return err
 			}
 			return p.ForgetEnded(ctx, string(c.ID), end)
@@ -53,6 +66,12 @@ func cancelIDAsLeader(ctx context.Context, n *leaderView, c IDCancellation) (Res
 			return err
 		}
 	})
+	if err == nil && c.IsPrefix {
+		r.QuietFrom = map[int32]entry.Position{}
+		for i, p := range parts {
+			r.QuietFrom[p.Index()] = quietFrom[i]
+		}
+	}
 	return r, err
 }
 
@@ -70,10 +89,30 @@ func (c *Operations) CancelID(ctx context.Context, o IDCancellation) (bool, erro
 	if o.Reach != nil {
 		op = cancelCountedOp
 	}
-	results, _, err := op.gather(ctx, c, s, o)
-	if err == nil && s.Partition < 0 && o.Reach == nil {
-		// A successor may have followed its partition's cutoff before its parent's partition had one.
-		results, _, err = op.gather(ctx, c, s, o)
+	if s.Partition < 0 && o.Reach == nil {
+		err := c.cancelChains(ctx, s, o)
+		return err == nil, err
 	}
+	results, _, err := op.gather(ctx, c, s, o)
 	return err == nil && results[0].Done, err
+}
+
+// cancelChains repeats a cancellation by prefix until no successor has come between two rounds. One
+// may follow its partition's cutoff before its parent's partition has one. See "Chains" in
+// timer/DESIGN.md.
+func (c *Operations) cancelChains(ctx context.Context, s scope, o IDCancellation) error {
+	var before map[int32]entry.Position
+	for round := range prefixRoundsMax {
+		results, _, err := cancelIDOp.gather(ctx, c, s, o)
+		now := map[int32]entry.Position{}
+		for _, r := range results {
+			maps.Copy(now, r.QuietFrom)
+		}
+		if err != nil || round > 0 && maps.Equal(now, before) {
+			return err
+		}
+		before = now
+	}
+	return fmt.Errorf("%w: jobs whose IDs begin with %q keep adding successors, so some may have "+
+		"escaped the cancellation; repeat it", ErrUnavailable, o.ID)
 }
