@@ -72,7 +72,11 @@ func (k *keeper) start() {
 			return pause
 		})
 	}
-	k.serve(work.Recalls, k.recallAll)
+	turns := newRecallTurns(k.tasks, k.n.o.Replicas.Clock())
+	k.serve(work.Recalls, func(parts []*partition.Partition) time.Duration {
+		k.recallAll(turns, parts)
+		return 0
+	})
 	k.tasks.Go(k.pinOldLetters)
 	k.tasks.Go(k.dateLetters)
 	k.tasks.Go(k.indexAhead)

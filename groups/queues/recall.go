@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -33,7 +34,7 @@ const (
 	recallReadBytes, recallCommandsMax = 256 << 10, 2048
 	// recallTimeout bounds one request, and recallRetry is the pause after a failure.
 	recallTimeout, recallRetry = 30 * time.Second, time.Second
-	// recallPatience is how long a failing step is repeated. The node's other recalls wait meanwhile.
+	// recallPatience is how long a failing step is repeated. The recall keeps its turn meanwhile.
 	recallPatience = 3 * recallTimeout
 )
 
@@ -75,17 +76,20 @@ func (n *Node) handleTrail(
 	return page, l.Check()
 }
 
-// recallAll is a round of the keeper. A group that still waits after a failure asks again.
-func (k *keeper) recallAll(parts []*partition.Partition) (pause time.Duration) {
+// recallAll starts the partitions' recalls. A group that still waits after a failure asks again.
+func (k *keeper) recallAll(turns *recallTurns, parts []*partition.Partition) {
 	for _, p := range parts {
-		if err := k.recall(p); err != nil && p.IsLeader() && k.tasks.Context().Err() == nil {
-			pause = recallRetry
+		turns.start(p.Topic(), p.Index(), func() (pause time.Duration) {
+			err := k.recall(p)
+			if err == nil || !p.IsLeader() || k.tasks.Context().Err() != nil {
+				return 0
+			}
 			k.n.o.Logger.Warn("a share group waits for older jobs, because a partition of their topic "+
 				"cannot tell which were cancelled or replaced; will retry",
 				zap.String("partition", p.Name()), zap.Error(err))
-		}
+			return recallRetry
+		})
 	}
-	return pause
 }
 
 func (k *keeper) recall(p *partition.Partition) error {
@@ -95,7 +99,12 @@ func (k *keeper) recall(p *partition.Partition) error {
 	if err != nil || topic == nil {
 		return err
 	}
-	r := recaller{log: l, trails: KeysOf(topic), to: wanted.To}
+	if err := p.CheckPartitionCount(len(topic.Partitions)); err != nil {
+		return err
+	}
+	r := recaller{
+		log: l, clock: k.n.o.Replicas.Clock(), index: p.Index(), trails: KeysOf(topic), to: wanted.To,
+	}
 	for from := max(wanted.From, l.Start()); from < r.to; from = r.next {
 		if err := r.readTrails(k.tasks.Context(), from); err != nil {
 			return err
@@ -105,9 +114,36 @@ func (k *keeper) recall(p *partition.Partition) error {
 	return nil
 }
 
+// recallLog is the partition that recalls, in one leadership.
+type recallLog interface {
+	Check() error
+	Start() batch.Offset
+	Await(ctx context.Context, dst []byte, from batch.Offset, maxBytes int) ([]byte, error)
+	askTrail(ctx context.Context, q *trailRequest) (timer.TrailPage, error)
+	// knownCutoffs may miss a cutoff. storeCutoffs waits for the index.
+	knownCutoffs(id []byte) entry.Cutoffs
+	storeCutoffs(ctx context.Context, commands []staging.Command) error
+}
+
+func (l *leaderLog) askTrail(ctx context.Context, q *trailRequest) (timer.TrailPage, error) {
+	return trailCall.AtLeader(ctx, l.n, q.Partition, q)
+}
+
+func (l *leaderLog) knownCutoffs(id []byte) entry.Cutoffs {
+	c, _ := l.p.Schedule().Cutoffs(id) // A second cutoff does no harm.
+	return c
+}
+
+func (l *leaderLog) storeCutoffs(ctx context.Context, commands []staging.Command) error {
+	_, err := l.p.Command(ctx, commands)
+	return err
+}
+
 // recaller is the state of one recall.
 type recaller struct {
-	log    *leaderLog
+	log    recallLog
+	clock  clock.Clock
+	index  int32 // of the partition
 	trails []share.Partition
 	// ids has the IDs of some jobs, which end at the offset next. The last forgotten one is before to.
 	ids      *idfilter.Filter
@@ -141,7 +177,7 @@ func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 			return err
 		}
 		cursors = append(cursors,
-			&trailCursor{of: key, TrailQuery: timer.TrailQuery{To: end.Next, For: r.log.p.Index()}})
+			&trailCursor{of: key, TrailQuery: timer.TrailQuery{To: end.Next, For: r.index}})
 	}
 	for len(cursors) > 0 {
 		c := slices.MinFunc(cursors,
@@ -160,7 +196,7 @@ func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 // retry repeats a step that fails, because a new recall would begin at the first page. Before that
 // page there is nothing to lose, so a topic with an offline partition gives way at once.
 func (r *recaller) retry(ctx context.Context, step func() error) error {
-	clk := r.log.n.o.Replicas.Clock()
+	clk := r.clock
 	for began := clk.Elapsed(); ; {
 		err := step()
 		if err == nil || r.pages == 0 || r.log.Check() != nil || clk.Elapsed()-began >= recallPatience {
@@ -177,7 +213,7 @@ func (r *recaller) ask(
 ) (timer.TrailPage, error) {
 	ctx, cancel := context.WithTimeout(ctx, recallTimeout)
 	defer cancel()
-	page, err := trailCall.AtLeader(ctx, r.log.n, of, &trailRequest{of, q})
+	page, err := r.log.askTrail(ctx, &trailRequest{of, q})
 	if err != nil {
 		err = fmt.Errorf("partition %d: %w", of.Index, err)
 	}
@@ -250,7 +286,7 @@ func (r *recaller) store(
 			continue
 		}
 		isDone[string(id)] = true
-		c, _ := r.log.p.Schedule().Cutoffs(name) // A second cutoff does no harm.
+		c := r.log.knownCutoffs(name)
 		if op == staging.OpReplaceJobs {
 			c.Cancelled = entry.Later(c.Cancelled, c.Replaced)
 		}
@@ -259,7 +295,7 @@ func (r *recaller) store(
 		}
 	}
 	for some := range slices.Chunk(commands, recallCommandsMax) {
-		if _, err := r.log.p.Command(ctx, some); err != nil {
+		if err := r.log.storeCutoffs(ctx, some); err != nil {
 			return err
 		}
 	}
