@@ -67,6 +67,7 @@ func (all *tally) addFeatures(r *run) {
 	if r.has(deployments) {
 		all.addDeployments(r)
 	}
+	all.addRecalls(r)
 }
 
 func count[T any](all []T, matches func(T) bool) (n int) {

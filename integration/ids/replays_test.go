@@ -44,7 +44,9 @@ func (r *run) replay(load *crew, q *queue, steps ...passStart) {
 	rng := r.newRand()
 	load.running.Go(func() {
 		for _, begin := range steps {
-			r.awaitOps(4*opsPerSecond+rng.IntN(6*opsPerSecond), loadTime*2/3)
+			deadline, old := time.Now().Add(loadTime*2/3), r.addOldJobs(rng)
+			r.awaitOps(4*opsPerSecond+rng.IntN(6*opsPerSecond), time.Until(deadline))
+			r.endOldJobs(rng, old, deadline)
 			r.changePass(rng, q, begin)
 		}
 	})

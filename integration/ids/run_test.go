@@ -61,6 +61,8 @@ type site struct {
 	skewMax time.Duration
 	// paths counts what no client can see. Only a simulation has it.
 	paths *timer.Paths
+	// hasForgotten is set only in a simulation whose leaders forget every job that no queue needs.
+	hasForgotten func(oldJob) bool
 }
 
 // run is the load of one seed, and its history.

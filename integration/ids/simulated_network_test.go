@@ -72,7 +72,7 @@ func (s *simulation) dial(ctx context.Context, _, addr string) (net.Conn, error)
 		return nil, net.ErrClosed
 	}
 	l := found.(*listener)
-	if l.process.life.Err() != nil || !l.process.isServing.Load() {
+	if l.process.life.Err() != nil || l.process.replicas.Load() == nil {
 		return nil, net.ErrClosed
 	}
 	near, far := net.Pipe()

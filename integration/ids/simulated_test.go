@@ -34,6 +34,8 @@ const (
 	offsetMax = 400 * time.Millisecond
 	// claimHeldFor lets the floor rise within a run.
 	claimHeldFor = time.Second
+	// syncWaitMax is how long a crash waits for the sync that it is to interrupt.
+	syncWaitMax = 500 * time.Millisecond
 )
 
 func TestSimulatedQueues(t *testing.T) {
@@ -84,13 +86,14 @@ type machine struct {
 
 // process is one run of a server. After its death, it shuts down unseen, on a disk that is discarded.
 type process struct {
-	machine   *machine
-	life      context.Context
-	die       context.CancelFunc
-	ended     chan struct{} // closed when it has shut down
-	broker    atomic.Pointer[cluster.Broker]
-	isServing atomic.Bool
-	onSync    atomic.Pointer[func()]
+	machine  *machine
+	life     context.Context
+	die      context.CancelFunc
+	ended    chan struct{} // closed when it has shut down
+	serves   chan struct{} // closed when it has started
+	broker   atomic.Pointer[cluster.Broker]
+	replicas atomic.Pointer[replication.Manager] // set while it serves
+	onSync   atomic.Pointer[func()]
 }
 
 func simulate(r *run) *simulation {
@@ -98,6 +101,9 @@ func simulate(r *run) *simulation {
 	s := &simulation{run: r, latencyMax: []time.Duration{1, 3, 10}[rng.IntN(3)] * time.Millisecond}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	r.site = site{dial: s.dial, disturb: s.causeFault, restart: s.stopAndStart, paddingBytes: 900, paths: &s.paths}
+	if s.isForgetful() {
+		r.hasForgotten = s.leaderHasForgotten
+	}
 	if r.has(skew) {
 		r.skewMax = 2 * offsetMax
 	}
@@ -127,7 +133,7 @@ func (s *simulation) stop() {
 // start returns when the machines serve clients.
 func (s *simulation) start(rng *rand.Rand, machines []*machine) {
 	for _, m := range machines {
-		p := &process{machine: m, ended: make(chan struct{})}
+		p := &process{machine: m, ended: make(chan struct{}), serves: make(chan struct{})}
 		p.life, p.die = context.WithCancel(s.ctx)
 		m.disk.OnSync = func(string, int) {
 			if f := p.onSync.Load(); f != nil {
@@ -143,19 +149,18 @@ func (s *simulation) start(rng *rand.Rand, machines []*machine) {
 				o.OnFailure(err)
 				return
 			}
-			p.isServing.Store(true)
-			checkpoint(p.life, *hook[*replication.Manager](one, "replicas"))
+			p.replicas.Store(*hook[*replication.Manager](one, "replicas"))
+			close(p.serves)
+			checkpoint(p.life, p.replicas.Load())
+			p.replicas.Store(nil)
 			_ = one.Close() // The process is dead.
 		})
 	}
 	for _, m := range machines {
-		if err := persist(func() error {
-			if !m.process.Load().isServing.Load() {
-				return fmt.Errorf("broker %d does not start", m.id)
-			}
-			return nil
-		}); err != nil {
-			s.t.Errorf("seed %d %v: %v", s.seed, s.features, err)
+		select {
+		case <-m.process.Load().serves:
+		case <-time.After(patience):
+			s.t.Errorf("seed %d %v: broker %d does not start", s.seed, s.features, m.id)
 		}
 	}
 }
@@ -214,7 +219,7 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 			}
 		}
 		o.ScheduleLimits.ClaimHeldFor, o.ScheduleLimits.Paths = claimHeldFor, &s.paths
-		if s.seed%5 != 4 { // The leaders forget every job that no queue needs.
+		if s.isForgetful() {
 			o.ScheduleLimits.RecentJobs = 1
 		}
 		o.Remote = tier.Config{
@@ -227,6 +232,9 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 
 // isTight selects the seeds in which schedules rest after each step, and take over in the background after any lag.
 func (s *simulation) isTight() bool { return s.seed%3 != 0 }
+
+// isForgetful selects the seeds in which the leaders forget every job that no queue needs.
+func (s *simulation) isForgetful() bool { return s.seed%5 != 4 }
 
 // hook returns a field that the server's own tests use. It is unexported, because it is no part of the server's API.
 func hook[T any](owner any, name string) *T {
@@ -309,8 +317,11 @@ func (s *simulation) crash(rng *rand.Rand, machines []*machine) (what string) {
 			cut()
 		}
 	}))
-	time.Sleep(500 * time.Millisecond)
-	cut()
+	select {
+	case <-machines[0].process.Load().life.Done():
+	case <-time.After(syncWaitMax):
+	}
+	cut() // It returns when the disks are cloned.
 	time.Sleep(between(rng, 0, 2*time.Second))
 	for _, m := range machines {
 		what += fmt.Sprintf("broker %d crashes and keeps %v of its unsynced data", m.id, keep)
