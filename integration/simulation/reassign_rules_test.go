@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -97,6 +98,55 @@ func TestBadReassignmentsAreRefused(t *testing.T) {
 		o.end(m[4])
 		o.rounds(40)
 		o.expectRefusal(removing(o, 5), reassign.ErrRefused, "chronos cluster recover")
+	})
+}
+
+func TestAConfirmedPlanMakesTheMovesThatWereShown(t *testing.T) {
+	withSpares(t, func(o *scenario, m []*machine) {
+		for i, removed := range [][]int32{nil, {1}} {
+			dryRun := func() (plan *reassign.Plan) {
+				err := o.tryOperation(func(s *reassign.Service) (err error) {
+					if removed == nil {
+						plan, err = s.Balance(o.ctx(), true)
+					} else {
+						plan, err = s.Remove(o.ctx(), removed, true)
+					}
+					return err
+				})
+				if err != nil || len(plan.Moves) == 0 {
+					o.fail("dry run: %+v, %v", plan, err)
+				}
+				return plan
+			}
+			shown := dryRun()
+			confirming := func(s *reassign.Service) (*reassign.Plan, error) {
+				return s.Confirm(o.ctx(), removed, shown.Proposal)
+			}
+			o.create(m[0], replication.TopicSpec{
+				ID: metadata.TopicID{byte(20 + i)}, Name: fmt.Sprint("later", i), Partitions: 1, ReplicationFactor: 3,
+			})
+			o.converge()
+			o.expectRefusal(confirming, reassign.ErrStale, "have changed")
+			shown = dryRun()
+			for range 3 { // The sizes change, and with them the best plan.
+				o.postToAll(metadata.TopicID{9}, 7)
+			}
+			m[0].mayBeRefused = removed != nil
+			started := o.startOperation(confirming)
+			if !slices.EqualFunc(started.Moves, shown.Moves, func(a, b reassign.PlannedMove) bool {
+				return slices.Equal(a.Partitions, b.Partitions) && slices.Equal(a.To, b.To) && a.Bytes >= b.Bytes
+			}) {
+				o.fail("started %+v, but showed %+v", started.Moves, shown.Moves)
+			}
+			o.until("the operation is done", func() bool { return o.hasEnded(started.Operation) })
+			if removed == nil {
+				o.comeToRest()
+				o.expectRefusal(confirming, reassign.ErrStale, "have changed")
+			}
+		}
+		o.wipe(m[0])
+		m[0].mayBeRefused = false
+		o.start(m[0])
 	})
 }
 

@@ -18,6 +18,12 @@ const metadataReplicasMin = 3
 
 // Remove moves all replicas off some brokers, which may be down, and then removes and bans them.
 func (s *Service) Remove(ctx context.Context, brokers []int32, isDryRun bool) (*Plan, error) {
+	r := s.removal(brokers)
+	r.isDryRun = isDryRun
+	return s.start(ctx, r)
+}
+
+func (s *Service) removal(brokers []int32) request {
 	nodes := slices.Sorted(slices.Values(brokers))
 	plan := func(d *draft) ([]placement.Move, *metadata.Operation, error) {
 		l, c := d.layout, d.cluster
@@ -36,11 +42,17 @@ func (s *Service) Remove(ctx context.Context, brokers []int32, isDryRun bool) (*
 		}
 		return moves, nil, nil
 	}
-	return s.start(ctx, request{metadata.OperationRemove, nodes, isDryRun, plan})
+	return request{kind: metadata.OperationRemove, brokers: nodes, plan: plan}
 }
 
 // Balance spreads the replicas and the leaders over the brokers that are up.
 func (s *Service) Balance(ctx context.Context, isDryRun bool) (*Plan, error) {
+	r := balance()
+	r.isDryRun = isDryRun
+	return s.start(ctx, r)
+}
+
+func balance() request {
 	plan := func(d *draft) ([]placement.Move, *metadata.Operation, error) {
 		if same, err := checkAlone(d.image, metadata.OperationBalance, nil); same != nil || err != nil {
 			return nil, same, err
@@ -49,7 +61,7 @@ func (s *Service) Balance(ctx context.Context, isDryRun bool) (*Plan, error) {
 		d.warnings = append(warnings, assignedWarnings(d.layout)...)
 		return moves, nil, nil
 	}
-	return s.start(ctx, request{metadata.OperationBalance, nil, isDryRun, plan})
+	return request{kind: metadata.OperationBalance, plan: plan}
 }
 
 // balanceWithin plans a balance that leaves every target its spare space. If the best balance would

@@ -31,6 +31,8 @@ type Plan struct {
 	Racks []RackChange
 	// Warnings say how the plan makes the cluster worse, or falls short of the request.
 	Warnings []string
+	// Proposal is set by a dry run, unless IsResumed is.
+	Proposal *Proposal
 }
 
 // DiskChange is the effect of a plan, and of the running operations, on one broker's disk.
@@ -85,6 +87,8 @@ func (s *Service) start(ctx context.Context, r request) (plan *Plan, _ error) {
 		plan.Before = placement.Loads(describe(l, s.broker.View(), measured.sizes, nil), nil)
 		if same != nil {
 			plan.Operation, plan.IsResumed = same.ID, true
+		} else if r.isDryRun {
+			plan.Proposal = propose(d.cluster, moves)
 		}
 		if same != nil || r.isDryRun || len(moves)+len(r.brokers) == 0 {
 			return nil, nil

@@ -57,6 +57,12 @@ test('an administrator drains, removes and balances brokers', async ({ page, dep
   await expectNoOverflow(page);
   expect((await cluster.api('GET', 'v1/cluster/operations')).operations).toEqual([]);
 
+  // The plan lacks a later topic, so it is shown anew.
+  await seedTopic(cluster, 'later', 4, 0);
+  await ui.button(dialog, 'Remove broker 4').click();
+  await expect(dialog).toContainText('have changed since the plan was shown');
+  expect((await cluster.api('GET', 'v1/cluster/operations')).operations).toEqual([]);
+
   // The throttle keeps the removal from finishing.
   await ui.confirm(page, 'Remove broker 4');
   await awaitText(brokers.nth(3), 'Being removed');

@@ -34,9 +34,10 @@ func (s *starter) newRemove() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			o := order{path: "/v1/cluster/remove", body: func(isDryRun bool) any {
-				return httpapi.RemoveRequest{Brokers: nodes, DryRun: isDryRun}
-			}}
+			o := order{path: "/v1/cluster/remove", isBound: true}
+			o.body = func(how httpapi.Confirmation) any {
+				return httpapi.RemoveRequest{Brokers: nodes, Confirmation: how}
+			}
 			if !yes {
 				o.question = "Remove " + nameBrokers(nodes) + " permanently?"
 			}
@@ -57,7 +58,7 @@ func (s *starter) newBalance() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return s.start(cmd, order{
 				path: "/v1/cluster/balance", nothingToDo: nothingToBalance,
-				body: func(isDryRun bool) any { return httpapi.BalanceRequest{DryRun: isDryRun} },
+				body: func(how httpapi.Confirmation) any { return httpapi.BalanceRequest{Confirmation: how} },
 			})
 		},
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -44,19 +44,19 @@ func (s *starter) addFlags(cmd *cobra.Command) *cobra.Command {
 // order describes the request of a command that starts an operation.
 type order struct {
 	path        string
-	body        func(isDryRun bool) any
+	body        func(httpapi.Confirmation) any
 	nothingToDo string // explains an empty plan
 	question    string // if it is set, a user at a terminal must agree to the plan
 	// needsQuestion, if not nil, says which plans the question is for.
 	needsQuestion func(plan *operations.Plan) bool
+	isBound       bool // the server chooses the moves, so a confirmation needs the plan's token
 }
 
 // start sends an order, prints the plan, and follows the operation.
 func (s *starter) start(cmd *cobra.Command, o order) error {
 	w, p := newWatcher(cmd, s.Command, s.clock), s.Printer(cmd)
-	in, isFile := cmd.InOrStdin().(*os.File)
-	asks := o.question != "" && !s.dryRun && isFile && output.IsTerminal(in)
-	plan, err := s.send(cmd, o, s.dryRun || asks)
+	asks := o.question != "" && !s.dryRun && commonflag.HasTerminal(cmd)
+	plan, err := s.send(cmd, o, httpapi.Confirmation{DryRun: s.dryRun || asks})
 	switch {
 	case err != nil:
 		return err
@@ -71,11 +71,11 @@ func (s *starter) start(cmd *cobra.Command, o order) error {
 		err = printPlan(&output.Printer{Out: cmd.ErrOrStderr()}, plan)
 	}
 	if err == nil && asks && !plan.IsResumed {
-		if (o.needsQuestion == nil || o.needsQuestion(plan)) &&
-			!prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), o.question) {
-			return errors.New("nothing was changed: the plan was not confirmed")
-		}
-		plan, err = s.send(cmd, o, false)
+		plan, err = s.confirm(cmd, o, plan)
+	}
+	if problem, ok := errors.AsType[*httpapi.Problem](err); ok && problem.IsStale() {
+		fmt.Fprintln(cmd.ErrOrStderr(), usage.OneLine(err))
+		return s.start(cmd, o)
 	}
 	if err == nil {
 		err = s.printStart(p, plan)
@@ -86,10 +86,30 @@ func (s *starter) start(cmd *cobra.Command, o order) error {
 	return w.follow(cmd.Context(), p, plan.Operation)
 }
 
-func (s *starter) send(cmd *cobra.Command, o order, isDryRun bool) (*operations.Plan, error) {
+// confirm asks about a plan that has been printed, and starts it.
+func (s *starter) confirm(
+	cmd *cobra.Command, o order, plan *operations.Plan,
+) (*operations.Plan, error) {
+	var how httpapi.Confirmation
+	if o.isBound {
+		if plan.Preview == "" {
+			return nil, httpapi.ErrNoToken
+		}
+		how.Preview = &plan.Preview
+	}
+	if (o.needsQuestion == nil || o.needsQuestion(plan)) &&
+		!prompt.Confirm(cmd.Context(), cmd.InOrStdin(), cmd.ErrOrStderr(), o.question) {
+		return nil, errors.New("nothing was changed: the plan was not confirmed")
+	}
+	return s.send(cmd, o, how)
+}
+
+func (s *starter) send(
+	cmd *cobra.Command, o order, how httpapi.Confirmation,
+) (*operations.Plan, error) {
 	plan := new(operations.Plan)
-	err := s.Client().Call(cmd.Context(), "POST", o.path, o.body(isDryRun), plan)
-	if _, hasResponded := errors.AsType[*httpapi.Problem](err); !hasResponded && !isDryRun &&
+	err := s.Client().Call(cmd.Context(), "POST", o.path, o.body(how), plan)
+	if _, hasResponded := errors.AsType[*httpapi.Problem](err); !hasResponded && !how.DryRun &&
 		err != nil && cmd.Context().Err() != nil {
 		err = fmt.Errorf("%w; chronos cluster operations shows whether the operation has started",
 			errInterrupted)

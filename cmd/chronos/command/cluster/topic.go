@@ -64,8 +64,8 @@ func (s *starter) newMove() *cobra.Command {
 		o := order{
 			needsQuestion: dropsReplicas,
 			path:          "/v1/cluster/move", nothingToDo: "the replicas are already " + replicasCell(r.To),
-			body: func(isDryRun bool) any {
-				r.Topic, r.DryRun = args[0], isDryRun
+			body: func(how httpapi.Confirmation) any {
+				r.Topic, r.DryRun = args[0], how.DryRun
 				return r
 			},
 		}
@@ -106,8 +106,8 @@ func (s *starter) newReplicas() *cobra.Command {
 			return s.start(cmd, order{
 				path:        "/v1/cluster/replicas",
 				nothingToDo: "each partition already has " + output.CountOf(int64(factor), "replica"),
-				body: func(isDryRun bool) any {
-					return httpapi.ReplicasRequest{Topic: args[0], Factor: int(factor), DryRun: isDryRun}
+				body: func(how httpapi.Confirmation) any {
+					return httpapi.ReplicasRequest{Topic: args[0], Factor: int(factor), DryRun: how.DryRun}
 				},
 			})
 		},

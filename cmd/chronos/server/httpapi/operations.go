@@ -21,6 +21,7 @@ type Operations interface {
 	Leads(broker int32) (*operations.Drain, error)
 	Remove(ctx context.Context, brokers []int32, isDryRun bool) (*operations.Plan, error)
 	Balance(ctx context.Context, isDryRun bool) (*operations.Plan, error)
+	Confirm(ctx context.Context, brokers []int32, shown *reassign.Proposal) (*operations.Plan, error)
 	Move(
 		ctx context.Context, topic string, partitions, to []int32, isDryRun bool,
 	) (*operations.Plan, error)
@@ -33,10 +34,10 @@ type Operations interface {
 
 // BalanceRequest is the body of POST /v1/cluster/balance.
 type BalanceRequest struct {
-	DryRun bool `json:"dry_run,omitempty"`
+	Confirmation
 }
 
-func (*BalanceRequest) restrictions() []string { return []string{"dry_run"} }
+func (*BalanceRequest) restrictions() []string { return []string{"dry_run", "preview"} }
 
 // DrainRequest is the body of POST /v1/cluster/drain.
 type DrainRequest struct {
@@ -50,10 +51,10 @@ func (*DrainRequest) restrictions() []string { return []string{"undo", "dry_run"
 // RemoveRequest is the body of POST /v1/cluster/remove.
 type RemoveRequest struct {
 	Brokers []int32 `json:"brokers"`
-	DryRun  bool    `json:"dry_run,omitempty"`
+	Confirmation
 }
 
-func (*RemoveRequest) restrictions() []string { return []string{"dry_run"} }
+func (*RemoveRequest) restrictions() []string { return []string{"dry_run", "preview"} }
 
 // MoveRequest is the body of POST /v1/cluster/move.
 type MoveRequest struct {
@@ -99,6 +100,8 @@ func onBroker(handle func(*call) (any, error)) func(*call) (any, error) {
 
 func operationProblem(err error) error {
 	switch {
+	case errors.Is(err, reassign.ErrStale):
+		return stalef("%v", err)
 	case errors.Is(err, topology.ErrUnknownBroker):
 		return problemf(kindUnknownBroker, "%v", err)
 	case errors.Is(err, metadata.ErrInvalidReplicaAssignment),
@@ -180,6 +183,28 @@ func (c *call) auditPlan(plan *operations.Plan, fields ...zap.Field) {
 	}, fields...)...)
 }
 
+// spread removes brokers, or balances the cluster if there are none. The server chooses these
+// moves, so a dry run has a token for them.
+func (c *call) spread(removed []int32, how Confirmation) (plan *operations.Plan, _ error) {
+	b, err := c.bind(how, "", removed)
+	switch {
+	case err != nil:
+	case b.isConfirmed && b.Moves == nil:
+		err = errOtherRequest("preview")
+	case b.isConfirmed:
+		plan, err = c.Operations.Confirm(c.ctx, removed, b.Moves)
+	case len(removed) > 0:
+		plan, err = c.Operations.Remove(c.ctx, removed, how.DryRun)
+	default:
+		plan, err = c.Operations.Balance(c.ctx, how.DryRun)
+	}
+	if err == nil && plan.Proposal != nil {
+		b.Moves = plan.Proposal
+		_, plan.Preview = b.next("")
+	}
+	return plan, err
+}
+
 func removeBrokers(c *call) (any, error) {
 	var r RemoveRequest
 	if err := readBody(c.request, &r); err != nil {
@@ -188,7 +213,7 @@ func removeBrokers(c *call) (any, error) {
 	if err := checkList("brokers", "broker", r.Brokers); err != nil {
 		return nil, err
 	}
-	plan, err := c.Operations.Remove(c.ctx, r.Brokers, r.DryRun)
+	plan, err := c.spread(r.Brokers, r.Confirmation)
 	c.auditPlan(plan, zap.Int32s("brokers", r.Brokers))
 	return plan, err
 }
@@ -198,7 +223,7 @@ func balanceCluster(c *call) (any, error) {
 	if err := readBody(c.request, &r); err != nil {
 		return nil, err
 	}
-	plan, err := c.Operations.Balance(c.ctx, r.DryRun)
+	plan, err := c.spread(nil, r.Confirmation)
 	c.auditPlan(plan)
 	return plan, err
 }

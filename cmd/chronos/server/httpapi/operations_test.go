@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -54,6 +55,23 @@ func TestDryRunsAndRepeatedOperationsAreNotAudited(t *testing.T) {
 	x.operations.Plan.IsResumed = true
 	x.expect(x.as("admin", "POST /v1/cluster/balance {}"), 200, `"resumed":true`)
 	wantTexts(t, x.CloseAudit(), "!drain", "!operation started", "operation requested again")
+}
+
+func TestAConfirmedPlanGetsTheMovesOfItsDryRun(t *testing.T) {
+	x := newSecureNode(t, authz.Enforce)
+	const remove = `POST /v1/cluster/remove {"brokers":`
+	body := x.expect(x.as("admin", remove+`[2],"dry_run":true}`), 200).Body
+	httpapi.CheckSchema(t, "OperationPlan", body.Bytes())
+	token := regexp.MustCompile(`"preview":"[^"]+"`).FindString(body.String()) + "}"
+	x.expect(x.as("admin", remove+"[3],"+token), 400, "another request")
+	x.expect(x.as("admin", "POST /v1/cluster/balance {"+token), 400, "another request")
+	x.expect(x.as("admin", remove+`[2],"preview":null}`), 400, "preview is null")
+	x.expect(x.as("admin", remove+"[2],"+token), 200, `"operation":7`)
+	if got := fmt.Sprint(x.operations.Changes()); got != "[[confirm [2] 5]]" {
+		t.Errorf("got %s", got)
+	}
+	x.operations.Err = reassign.ErrStale
+	x.expect(x.as("admin", remove+"[2],"+token), 409, "stale-preview")
 }
 
 func TestInvalidOperationsChangeNothing(t *testing.T) {

@@ -16,11 +16,12 @@ import (
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 )
 
 // This file binds a change to its preview. The dry run of a request ends with a token that says
 // what it has counted, and the same request with that token reaches nothing else. The server keeps
-// no state, so any broker takes any token. A token only narrows a request, and needs no signature.
+// no state, so any broker takes any token. A token allows nothing new, and needs no signature.
 
 const (
 	// tokenBytesMax leaves room for a filter and a pending.MoveCursor in a request.
@@ -52,6 +53,8 @@ type token struct {
 	Offsets []batch.Offset `json:"Offsets,omitempty"` // where a redrive ends, or a reset leads
 	From    uint64         `json:"From,omitempty"`    // the fingerprint of the offsets before a reset
 	Losses  service.Losses `json:"Losses,omitempty"`  // of a topic's deletion
+
+	Moves *reassign.Proposal `json:"Moves,omitempty"`
 }
 
 // fingerprint hashes values that can be encoded as JSON.
@@ -100,7 +103,7 @@ func (c *call) bind(how Confirmation, cursor string, selection any) (b binding, 
 func (b *binding) next(cursor string) (nextCursor, preview string) {
 	b.Cursor = cursor
 	switch text := b.text(); {
-	case b.hasGaps, len(text) > tokenBytesMax:
+	case b.hasGaps, text == "":
 		return cursor, ""
 	case cursor != "":
 		return countingPrefix + text, ""
@@ -109,11 +112,19 @@ func (b *binding) next(cursor string) (nextCursor, preview string) {
 	}
 }
 
+// text encodes the token. It returns "" if the token is too large.
 func (t *token) text() string {
+	plain, _ := json.Marshal(t) // Its fields can all be encoded.
+	if len(plain) > tokenJSONBytesMax {
+		return ""
+	}
 	var packed bytes.Buffer
 	w, _ := flate.NewWriter(&packed, flate.BestSpeed) // The level is valid.
-	_ = json.NewEncoder(w).Encode(t)                  // A write to memory does not fail.
+	_, _ = w.Write(plain)                             // A write to memory does not fail.
 	_ = w.Close()
+	if base64.RawURLEncoding.EncodedLen(packed.Len()) > tokenBytesMax {
+		return ""
+	}
 	return base64.RawURLEncoding.EncodeToString(packed.Bytes())
 }
 
@@ -155,4 +166,5 @@ func (p *Problem) IsStale() bool { return p.Type == problemTypePrefix+kindStale.
 
 // ErrNoToken is for a command whose dry run has ended without a token.
 var ErrNoToken = errors.New("nothing was changed: the server cannot keep this change to a preview, " +
-	"because it is older or the selection has thousands of partitions; narrow it, or add --yes")
+	"because it is older or the change has thousands of partitions or series; narrow it, or add " +
+	"--yes")

@@ -101,6 +101,14 @@ func (n *Node) Balance(ctx context.Context, isDryRun bool) (*Plan, error) {
 	return planOf(plan, isDryRun), err
 }
 
+// Confirm starts the removal of the brokers, or without any the balance, that a dry run has shown.
+func (n *Node) Confirm(
+	ctx context.Context, brokers []int32, shown *reassign.Proposal,
+) (*Plan, error) {
+	plan, err := n.Reassigner.Confirm(ctx, brokers, shown)
+	return planOf(plan, false), err
+}
+
 // Move moves some partitions of a topic to the brokers in to.
 func (n *Node) Move(
 	ctx context.Context, topic string, partitions, to []int32, isDryRun bool,
@@ -130,6 +138,7 @@ func planOf(p *reassign.Plan, isDryRun bool) *Plan {
 		Operation: int64(p.Operation), Kind: string(p.Kind), Brokers: append([]int32{}, p.Brokers...),
 		IsDryRun: isDryRun, IsResumed: p.IsResumed, Bytes: p.Bytes, Moves: []Move{},
 		Before: loadsOf(p.Before), After: loadsOf(p.After), Warnings: p.Warnings,
+		Proposal: p.Proposal,
 	}
 	setFree(plan.Before, p.Disks, func(d reassign.DiskChange) int64 { return d.FreeBefore })
 	setFree(plan.After, p.Disks, func(d reassign.DiskChange) int64 { return d.FreeAfter })

@@ -57,6 +57,9 @@ type Plan struct {
 	Racks     []RackChange `json:"racks,omitempty"`
 	// Warnings say how the plan makes the cluster worse, or falls short of the request.
 	Warnings []string `json:"warnings,omitempty"`
+	// Preview is the token with the Proposal of a removal or a balance.
+	Preview  string             `json:"preview,omitempty"`
+	Proposal *reassign.Proposal `json:"-"`
 }
 
 // RackChange is the effect of a plan on one rack.

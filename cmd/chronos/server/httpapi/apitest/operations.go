@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 )
 
 // Operations is an httpapi.Operations with prepared responses. Set its fields between requests.
@@ -94,7 +95,7 @@ func (o *Operations) plan(kind string, isDryRun bool, args ...any) (*operations.
 	plan := o.Plan
 	plan.Kind, plan.IsDryRun, plan.Brokers = kind, isDryRun, []int32{}
 	if isDryRun {
-		plan.Operation = 0
+		plan.Operation, plan.Proposal = 0, &reassign.Proposal{Basis: 5}
 	}
 	return &plan, nil
 }
@@ -128,6 +129,13 @@ func (o *Operations) Remove(
 // Balance implements httpapi.Operations.
 func (o *Operations) Balance(_ context.Context, isDryRun bool) (*operations.Plan, error) {
 	return o.plan("balance", isDryRun)
+}
+
+// Confirm implements httpapi.Operations.
+func (o *Operations) Confirm(
+	_ context.Context, brokers []int32, shown *reassign.Proposal,
+) (*operations.Plan, error) {
+	return o.plan("confirm", false, brokers, shown.Basis)
 }
 
 // Move implements httpapi.Operations.

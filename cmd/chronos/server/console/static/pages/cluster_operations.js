@@ -4,6 +4,7 @@ import { get, post } from '../lib/api.js';
 import { act } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
 import { count, duration, plural, size, sum } from '../lib/numbers.js';
+import { tokenOf } from '../lib/preview.js';
 import { relative } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 
@@ -153,7 +154,7 @@ async function balance() {
     title: 'Balance the cluster?',
     body: planView(plan),
     confirm: 'Start balancing',
-    run: async () => reportOf(await post('/v1/cluster/balance', {}, {})),
+    run: async () => reportOf(await post('/v1/cluster/balance', {}, { preview: tokenOf(plan) })),
   };
 }
 
@@ -189,13 +190,15 @@ function neededNotice(broker, { metadata, partitions }) {
 async function remove(broker) {
   const request = { brokers: [broker] };
   const plan = await post('/v1/cluster/remove', {}, { ...request, dry_run: true });
+  if (plan.resumed) return reportOf(plan);
   const warning = `Once its replicas have moved, broker ${broker} leaves the cluster for good. It cannot return with its data directory.`;
   return {
     title: `Remove broker ${broker}?`,
     body: [h('p', {}, warning), await downNotice(broker), planView(plan)],
     confirm: `Remove broker ${broker}`,
     danger: true,
-    run: async () => reportOf(await post('/v1/cluster/remove', {}, request)),
+    run: async () =>
+      reportOf(await post('/v1/cluster/remove', {}, { ...request, preview: tokenOf(plan) })),
   };
 }
 
