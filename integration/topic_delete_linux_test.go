@@ -71,3 +71,37 @@ func TestTopicDeleteAsksOnlyBeforeItLosesWork(t *testing.T) {
 		}
 	}
 }
+
+func TestTopicAlterAsksBeforeItDeletes(t *testing.T) {
+	t.Parallel()
+	x := startTeams(t)
+	x.run("admin", "topic create plain --config retention.ms=-1")
+	x.expect("admin", `POST /v1/topics/plain/records {"value":"x"}`, 200, "")
+	for _, c := range []struct {
+		flags, answer, shown string
+		changes              bool
+	}{
+		{"--config retention.ms=0", "n\n", "at most 1 record now", false},
+		{"--config retention.bytes=1", "n\n", "oldest records are deleted soon: at most 1 record", false},
+		{"--default retention.ms", "n\n", "records from before", false},
+		{"--config cleanup.policy=compact", "n\n", "Compaction deletes", false},
+		{"--config retention.ms=soon", "y\n", "", false},
+		{"--config retention.ms=9000000", "y\n", "records from before", true},
+		{"--config retention.ms=9000001", "n\n", "", true},
+		{"--config retention.ms=8000000 --yes", "n\n", "", true},
+		{"--config retention.ms=7000000", "", "", true},
+	} {
+		cmd := x.command("admin", "topic alter plain "+c.flags)
+		if c.answer != "" {
+			cmd.Stdin = x.typed(c.answer)
+		}
+		out, err := cmd.CombinedOutput()
+		has := func(text string) bool { return strings.Contains(string(out), text) }
+		asksAsWanted := has(c.shown) && has("[y/N]") == (c.shown != "")
+		if !asksAsWanted || has("changed: plain") != c.changes || (err == nil) != c.changes {
+			t.Errorf("%+v: %v, %s", c, err, out)
+		}
+	}
+	x.expect("admin", `POST /v1/topics/plain/configs {"set":{"cleanup.policy":"compact"},"dry_run":true}`, 200,
+		`"losses":["Compaction deletes`)
+}

@@ -172,7 +172,7 @@ func (t *topicCommand) newList() *cobra.Command {
 }
 
 func (t *topicCommand) newAlter() *cobra.Command {
-	partitions, pairs, defaults := int32(0), []string(nil), []string(nil)
+	partitions, pairs, defaults, yes := int32(0), []string(nil), []string(nil), false
 	var cmd *cobra.Command
 	cmd = t.NewAdminCommand(&cobra.Command{
 		Use:   "alter TOPIC...",
@@ -180,7 +180,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 		Example: "  chronos topic alter orders --partitions 8\n" +
 			"  chronos topic alter orders --config retention.ms=-1 --default segment.ms",
 		Args: AtLeastOne("TOPIC"),
-	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
+	}, func(_ context.Context, admin Admin, p *output.Printer, args []string) error {
 		set, err := ParseConfigs(pairs)
 		if err != nil {
 			return err
@@ -192,26 +192,15 @@ func (t *topicCommand) newAlter() *cobra.Command {
 		if len(set)+len(defaults) == 0 && partitions == 0 {
 			return usage.Errorf("topic alter requires --partitions, --config or --default")
 		}
-		rejected, err := admin.alterTopics(ctx, change, int(partitions), args)
-		if err != nil {
-			return err
+		apply := func() error {
+			return admin.alterAndReport(cmd.Context(), p, change, partitions, args)
 		}
-		for _, topic := range args {
-			if rejected[topic] != nil {
-				continue
-			}
-			p.Warn(queue.Texts(queue.TopicWarnings(ctx, admin.Cluster(), topic, int(partitions)))...)
-			err := p.Result(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
-			if err != nil {
-				return err
-			}
+		if yes || !change.MayDelete() || !commonflag.HasTerminal(cmd) { // Scripts need no --yes.
+			return apply()
 		}
-		var all []error
-		for _, topic := range args {
-			all = append(all, rejected[topic])
-		}
-		return errors.Join(all...)
+		return admin.confirmAlter(cmd, change, args, clock.ToMs(t.Clock.Now()), apply)
 	})
+	commonflag.Yes(cmd.Flags(), &yes)
 	cmd.Flags().Int32Var(&partitions, "partitions", 0,
 		"new total number of partitions, which can only grow; keys may then map to other partitions")
 	cmd.Flags().StringArrayVar(&pairs, "config", nil,
@@ -219,6 +208,30 @@ func (t *topicCommand) newAlter() *cobra.Command {
 	cmd.Flags().StringArrayVar(&defaults, "default", nil,
 		"a config to reset to its default; may be repeated")
 	return cmd
+}
+
+func (c Admin) alterAndReport(
+	ctx context.Context, p *output.Printer, change configs.Change, partitions int32, topics []string,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	rejected, err := c.alterTopics(ctx, change, int(partitions), topics)
+	if err != nil {
+		return err
+	}
+	var all []error
+	for _, topic := range topics {
+		if rejected[topic] != nil {
+			all = append(all, rejected[topic])
+			continue
+		}
+		p.Warn(queue.Texts(queue.TopicWarnings(ctx, c.Cluster(), topic, int(partitions)))...)
+		err := p.Result(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(all...)
 }
 
 // alterTopics changes configs and adds partitions, and returns the rejections by topic. Adding

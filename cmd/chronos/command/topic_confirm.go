@@ -3,13 +3,18 @@ package command
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // confirmTopicDeletion calls apply, and asks first if work that is still to be done may be lost.
@@ -65,4 +70,58 @@ func stakeOf(all []topicToDelete) (text string, isAtStake bool) {
 		}
 	}
 	return text, isAtStake
+}
+
+// confirmAlter calls apply, and asks first if the change lets a topic delete records.
+func (c Admin) confirmAlter(
+	cmd *cobra.Command, change configs.Change, topics []string, now clock.UnixMs, apply func() error,
+) error {
+	return commonflag.Change[struct{}]{
+		Preview: func(p *output.Printer) (_ struct{}, question string, _ error) {
+			ctx, cancel := context.WithTimeout(cmd.Context(), Timeout)
+			defer cancel()
+			for _, change.Name = range topics {
+				err := configs.Alter(ctx, c.Raw, true, change)
+				if _, isRefused := errors.AsType[*service.Error](err); isRefused {
+					continue // apply reports it.
+				} else if err != nil {
+					return struct{}{}, "", err
+				}
+				if losses := c.lossesOf(ctx, change, now); len(losses) > 0 {
+					question = "Change the configs? What is deleted cannot be restored."
+					fmt.Fprintf(p.Out, "%s: %s\n", output.Visible(&change.Name, nil), strings.Join(losses, " "))
+				}
+			}
+			return struct{}{}, question, nil
+		},
+		Apply: func(struct{}) error { return apply() },
+	}.Ask(cmd)
+}
+
+// lossesOf returns a sentence for each kind of records that a change lets a topic delete.
+func (c Admin) lossesOf(ctx context.Context, change configs.Change, now clock.UnixMs) []string {
+	l, err := change.Losses(ctx, c.Raw)
+	if err != nil {
+		return []string{"It is unknown what the change deletes: " + usage.OneLine(err) + "."}
+	}
+	if !l.CutsRetention() {
+		return l.Others
+	}
+	which := "oldest records"
+	q := service.OffsetQuery{Topics: []string{change.Name}, Time: service.Latest}
+	if !l.CutsBytes {
+		q.Time = max(int64(now)-l.AgeMs, 0)
+		which = "records from before " + output.Timestamp(clock.UnixMs(q.Time))
+	}
+	topics, _ := c.Cluster().Offsets(ctx, q) // Without offsets, the number is unknown.
+	partitions, most := topics[change.Name].Partitions, new(int64)
+	for _, one := range partitions {
+		*most += max(one.At-one.Start, 0)
+	}
+	isUnknown := func(one service.Offsets) bool { return one.Err != nil }
+	if len(partitions) == 0 || slices.ContainsFunc(partitions, isUnknown) {
+		most = nil
+	}
+	return append(l.Others, fmt.Sprintf("The %s are deleted soon: %s now, and more as time passes.",
+		which, atMost(most, "record")))
 }

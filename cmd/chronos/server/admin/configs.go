@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
@@ -18,6 +17,8 @@ type TopicConfigs struct {
 	Configs []TopicConfig `json:"configs"`
 	// Deletes is set by the dry run of a change that shortens the retention.
 	Deletes *Deletes `json:"deletes,omitempty"`
+	// Losses has a sentence for each other kind of records that the change of a dry run deletes.
+	Losses []string `json:"losses,omitempty"`
 }
 
 // Deletes says what a shorter retention lets a topic delete at once.
@@ -74,37 +75,37 @@ func (c *Client) ChangeConfigs(
 		return none, classify(err)
 	}
 	all, err := c.Configs(ctx, topic)
-	if err == nil && change.DryRun {
-		all.Deletes, err = c.deletes(ctx, topic, change.Set)
+	if err != nil || !change.DryRun {
+		return all, err
+	}
+	t, err := c.topic(ctx, topic)
+	if err != nil {
+		return all, err
+	}
+	changed, err := t.WithConfigs(change.Set)
+	if err != nil {
+		return all, errorf(Invalid, "%v", err)
+	}
+	l := configs.LossesOf(new(c.n.o.Replicas.ConfigOf(t)), new(c.n.o.Replicas.ConfigOf(changed)))
+	all.Losses = l.Others
+	if l.CutsRetention() {
+		all.Deletes, err = c.deletes(ctx, t, &l)
 	}
 	return all, err
 }
 
-// deletes returns nil unless a valid change of configs shortens the topic's retention.
+// deletes counts the records that a shorter retention reaches.
 func (c *Client) deletes(
-	ctx context.Context, topic string, set map[string]*string,
+	ctx context.Context, t *metadata.Topic, l *configs.Losses,
 ) (*Deletes, error) {
-	t, err := c.topic(ctx, topic)
-	if err != nil {
-		return nil, err
-	}
-	changed, err := t.WithConfigs(set)
-	if err != nil {
-		return nil, errorf(Invalid, "%v", err)
-	}
-	oldAge, oldBytes := retentionOf(c.n.o.Replicas.ConfigOf(t))
-	age, bytes := retentionOf(c.n.o.Replicas.ConfigOf(changed))
-	if age >= oldAge && bytes >= oldBytes {
-		return nil, nil
-	}
 	d, cutoff := &Deletes{}, int64(partition.EarliestTimestamp)
-	if now := int64(clock.ToMs(c.n.o.Replicas.Clock().Now())); age < now {
-		cutoff = now - age
+	if now := int64(clock.ToMs(c.n.o.Replicas.Clock().Now())); l.AgeMs < now {
+		cutoff = now - l.AgeMs
 	}
-	if cutoff > 0 && bytes >= oldBytes {
+	if cutoff > 0 && !l.CutsBytes {
 		d.BeforeMs = new(clock.UnixMs(cutoff))
 	}
-	if !c.sees(acl.Describe, acl.OfTopic(topic)) {
+	if !c.sees(acl.Describe, acl.OfTopic(t.Name)) {
 		return d, nil
 	}
 	states, err := c.survey(ctx, partitionsOf(t), cutoff)
@@ -113,7 +114,7 @@ func (c *Client) deletes(
 		switch s := states[p]; {
 		case s == nil:
 			return d, err
-		case bytes < oldBytes && (s.Bytes > bytes || s.Tiers != nil):
+		case l.CutsBytes && (s.Bytes > l.Bytes || s.Tiers != nil):
 			records += int64(s.End - s.Start)
 		default:
 			records += int64(max(s.At-s.Start, 0))
@@ -121,15 +122,4 @@ func (c *Client) deletes(
 	}
 	d.RecordsMax = &records
 	return d, err
-}
-
-// retentionOf returns the limits of a config, of which math.MaxInt64 means none.
-func retentionOf(c metadata.TopicConfig) (ageMs, bytes int64) {
-	limit := func(n int64) int64 {
-		if n < 0 || !c.CleanupDelete {
-			return math.MaxInt64
-		}
-		return n
-	}
-	return limit(c.RetentionMs), limit(c.RetentionBytes)
 }

@@ -33,6 +33,7 @@ type Query struct {
 	Kind              kmsg.ConfigResourceType
 	Keys              []string // nil selects all configs
 	WithDocumentation bool
+	withSynonyms      bool
 }
 
 // Config is the value in effect of one config.
@@ -53,7 +54,9 @@ type Resource struct {
 func (q Query) Describe(
 	ctx context.Context, broker kmsg.Requestor, names ...string,
 ) (all []Resource, _ error) {
-	request := kmsg.DescribeConfigsRequest{IncludeDocumentation: q.WithDocumentation}
+	request := kmsg.DescribeConfigsRequest{
+		IncludeDocumentation: q.WithDocumentation, IncludeSynonyms: q.withSynonyms,
+	}
 	for _, name := range names {
 		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
 			ResourceType: q.Kind, ResourceName: name, ConfigNames: q.Keys,

@@ -34,25 +34,6 @@ export function configValue(name, text, field) {
 }
 
 /**
- * What a config other than the retention can destroy, if it leaves a value that is safe.
- * @type {Record<string, [isSafe: (value: string) => boolean, loss: string]>}
- */
-const risks = {
-  'cleanup.policy': [
-    (value) => !value.includes('compact'),
-    'Compaction deletes all but the last record of each key.',
-  ],
-  'chronos.share.retention.wait': [
-    (value) => /true/i.test(value),
-    'Retention can then delete unfinished and dead jobs.',
-  ],
-  'remote.storage.enable': [
-    (value) => /true/i.test(value),
-    'The records that are only in remote storage are deleted.',
-  ],
-};
-
-/**
  * Validates a change. It returns the sentences that say what the change deletes, and its action.
  * @param {string} topic
  * @param {string} name
@@ -60,10 +41,7 @@ const risks = {
  */
 async function prepare(topic, name, value) {
   const set = { [name]: value };
-  const { configs, deletes } = await post(path, { topic }, { set, dry_run: true });
-  const old = configs.find((one) => one.name === name)?.value ?? '';
-  const [isSafe, loss = ''] = risks[name] ?? [];
-  const losses = isSafe?.(old) && !isSafe(value ?? '') ? [loss] : [];
+  const { deletes, losses = [] } = await post(path, { topic }, { set, dry_run: true });
   if (deletes) {
     const { before_ms: before, records_max: most } = deletes;
     const which =
