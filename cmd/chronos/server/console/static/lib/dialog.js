@@ -92,7 +92,7 @@ export function act(action) {
 /**
  * Opens a modal dialog in place of any other, and returns its form.
  * @param {Dialog} options
- * @param {() => Outcome | Promise<Outcome>} again makes the dialog anew
+ * @param {(progress: Progress) => Outcome | Promise<Outcome>} again makes the dialog anew
  */
 function ask({ title, body, confirm, danger, run }, again) {
   closeDialogs();
@@ -108,12 +108,12 @@ function ask({ title, body, confirm, danger, run }, again) {
         dialog.close();
         if (outcome) toast(outcome);
       } else if (dialog.open) {
-        ask(outcome, () => run(values, progress));
+        ask(outcome, (next) => run(values, next));
       }
     } catch (error) {
       if (!dialog.open) return toastFailure(error, place);
       const isStale = error instanceof Problem && error.kind === 'stale-preview';
-      const renewed = isStale && (await again());
+      const renewed = isStale && (await again(progress));
       if (typeof renewed !== 'object' || !dialog.open) throw error;
       showRefusal(ask(renewed, again), error);
     } finally {

@@ -89,8 +89,11 @@ export function jobButtons(group, job, isInList) {
     confirm: 'Drop job',
     danger: true,
     async run() {
-      finish(await remove(path, params));
-      return `Job ${name} is dropped.`;
+      const change = await remove(path, params);
+      finish(change);
+      return change.state === 'acquired'
+        ? `Job ${name} had started meanwhile. It can finish, but is not retried.`
+        : `Job ${name} is dropped.`;
     },
   }));
   const isSettled = state === 'dead' ? job.dead_letter !== undefined : state !== 'acquired';

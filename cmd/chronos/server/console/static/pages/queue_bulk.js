@@ -147,17 +147,22 @@ async function retry(group, filter) {
  * @returns {Promise<Dialog>}
  */
 async function redrive(group, { key, id, failure }) {
+  // Only a dry run with a filter counts jobs. Otherwise they are counted before and after it.
+  const isFiltered = Boolean(key ?? id ?? failure);
+  const countJobs = async () =>
+    isFiltered ? undefined : (await get('/v1/shares/{group}', { group })).jobs;
+  const earlier = await countJobs();
   const { found, apply } = await preview((fields) => {
     const limit = fields.dry_run ? countBatchSize : redriveBatchSize;
     return post('/v1/shares/{group}/redrive', { group }, { key, id, failure, limit, ...fields });
   });
-  // Only a dry run with a filter counts jobs.
-  const isFiltered = Boolean(key ?? id ?? failure);
-  const jobs = isFiltered ? undefined : (await get('/v1/shares/{group}', { group })).jobs;
+  const jobs = await countJobs();
   if (isFiltered ? !found.matched : jobs?.dead === 0) throw noMatch(['dead'], found);
-  const label = isFiltered
-    ? `Retry ${plural(found.matched ?? 0, 'job')}`
-    : `Redrive ${jobCount(jobs, 'dead', 'dead job')}`;
+  const dead =
+    jobs?.partial || jobs?.dead === earlier?.dead
+      ? jobCount(jobs, 'dead', 'dead job')
+      : amount(jobs?.dead, 'about', 'dead job');
+  const label = isFiltered ? `Retry ${plural(found.matched ?? 0, 'job')}` : `Redrive ${dead}`;
   const reportOf = (/** @type {Schemas['Redriven']} */ { sent, lost, unreachable, note }) =>
     [
       `${isFiltered ? 'Retried' : 'Redrove'} ${plural(sent, 'job')}.`,
