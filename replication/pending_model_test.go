@@ -204,28 +204,64 @@ func TestPendingQueriesMatchTheModel(t *testing.T) {
 	}
 }
 
-// TestPendingByDueHasBoundedPages covers the filters that exhaust the read limit of a page.
-func TestPendingByDueHasBoundedPages(t *testing.T) {
+// TestACountHasBoundedPages exhausts the read limit of a page with series, each of which needs a lookup.
+func TestACountHasBoundedPages(t *testing.T) {
 	n := startNode(t)
-	n.stageSpread(10_500, time.Millisecond)
-	n.send(n.part(), "needle", "v", batch.HeaderScheduleEvery, "10h", batch.HeaderScheduleDelay, "10h")
-	n.idle()
-	f := pending.Filter{Partition: -1, Key: []byte("needle"), Limit: 10, ByDue: true}
-	if page, err := n.BrowsePending(t.Context(), f); err != nil || len(page.Records) != 0 || page.Next == "" {
-		t.Fatalf("%+v, %v", page, err)
+	for first := 0; first < 10_500; first += 500 {
+		now := clock.ToMs(n.clock.Now())
+		b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
+		for i := range 500 {
+			if err := b.Append(batch.RecordFields{TimestampMs: now, Value: []byte("v"), Headers: []batch.Header{
+				{Key: batch.HeaderScheduleDelay, Value: []byte("10h")},
+				{Key: batch.HeaderScheduleEvery, Value: []byte("10h")},
+				{Key: batch.HeaderScheduleID, Value: fmt.Append(nil, "s", first+i)},
+			}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		raw, err := b.Build(nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.append(raw)
+		n.idle()
 	}
-	if got := n.list(f, 10); len(got) != 1 {
-		t.Fatalf("found %+v", got)
-	}
+	f := pending.Filter{Partition: -1, IDPrefix: "s", Limit: 10, ByDue: true}
 	first, err := n.MatchPending(t.Context(), f)
 	f.Cursor = first.Next
 	second, secondErr := n.MatchPending(t.Context(), f)
-	if err != nil || secondErr != nil || first.Matched != 0 || second.Matched != 1 || second.Next != "" {
+	if err != nil || secondErr != nil || first.Matched != 10_000 || second.Matched != 500 || second.Next != "" {
 		t.Fatalf("counted %+v, %v, and then %+v, %v", first, err, second, secondErr)
 	}
 	if _, err := n.BrowsePending(t.Context(), f); !errors.Is(err, pending.ErrBadCursor) {
 		t.Errorf("the cursor of another order gives %v", err)
 	}
+}
+
+// TestATimelineSetsPausedRecordsAside checks that also after the runs that they skip, and after a start.
+func TestATimelineSetsPausedRecordsAside(t *testing.T) {
+	n := startNode(t)
+	for range 2 {
+		n.send(n.part(), "k", "v", batch.HeaderScheduleEvery, "1h", batch.HeaderScheduleDelay, "1h")
+		n.idle()
+	}
+	first := func() pending.Record { return n.list(pending.Filter{Partition: -1}, 10)[0] }
+	check := func(paused, shown int64) {
+		t.Helper()
+		span := pending.TimeRange{From: clock.ToMs(n.clock.Now()), StepMs: 86_400_000, Buckets: 1}
+		got, err := n.PendingTimeline(t.Context(), "", nil, span)
+		if err != nil || got.IsEstimated || got.Paused != paused || got.After != paused || got.Pending != paused+shown {
+			t.Fatalf("%+v, %v; want %d paused and %d shown", got, err, paused, shown)
+		}
+	}
+	n.execute(pending.PauseRecord, first(), 0)
+	for _, event := range []func(){n.idle, func() { n.advance(90 * time.Minute) }, n.restart, n.powerCut} {
+		event()
+		n.idle()
+		check(1, 1)
+	}
+	n.execute(pending.Cancel, first(), 0)
+	check(0, 1)
 }
 
 // TestNextRunsComeTrue compares the predicted runs with those that follow, also after a move.

@@ -96,22 +96,26 @@ func (n *node) stageSpread(records int, apart time.Duration) {
 	}
 }
 
-// TestAPageReadsABoundedNumber checks that a search for a rare key returns an empty page with a
-// cursor, and that the next page has the match.
-func TestAPageReadsABoundedNumber(t *testing.T) {
+// TestOnePageFindsARareKey has more records than a page reads one by one.
+func TestOnePageFindsARareKey(t *testing.T) {
 	n := startNode(t)
 	n.stageSpread(10_500, time.Millisecond)
-	n.send(n.part(), "needle", "v", batch.HeaderScheduleDelay, "10h")
-	n.idle()
-	f := pending.Filter{Partition: -1, Key: []byte("needle"), Limit: 10}
-	page, next, err := unpack(n.ListPending(context.Background(), f))
-	if err != nil || len(page) != 0 || next == "" {
-		t.Fatalf("%d records, cursor %q, %v", len(page), next, err)
+	for _, delay := range []string{"10h", "11h", "12h"} {
+		n.send(n.part(), "needle", "v", batch.HeaderScheduleDelay, delay, batch.HeaderScheduleID, delay)
+		n.idle()
 	}
-	f.Cursor = next
-	page, next, err = unpack(n.ListPending(context.Background(), f))
-	if err != nil || len(page) != 1 || next != "" {
-		t.Fatalf("then %d records, cursor %q, %v", len(page), next, err)
+	f := pending.Filter{Partition: -1, Key: []byte("needle"), Limit: 10}
+	all := n.list(f, 10)
+	n.execute(pending.Cancel, all[1], 0)
+	n.execute(pending.Move, all[2], all[0].Due-1)
+	for _, f.ByDue = range []bool{true, false} {
+		page, next, err := unpack(n.ListPending(t.Context(), f))
+		if got := strings.Join(ids(page), " "); err != nil || got != "12h 10h" || next != "" {
+			t.Fatalf("found %q, cursor %q, %v", got, next, err)
+		}
+	}
+	if m, err := n.MatchPending(t.Context(), f); err != nil || m.Matched != 2 || m.Next != "" {
+		t.Fatalf("counted %+v, %v", m, err)
 	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,10 +9,13 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // This file checks that a change with the token of its preview reaches only what that has counted.
@@ -137,7 +141,14 @@ func TestASeriesRunsOnlyAsShown(t *testing.T) {
 		confirmed := s.preview(bulkMove+of+`,"in":"0s"}`, "uses up the next run")
 		s.want(confirmed, `"done":1`)
 		s.await("GET /v1/schedules?topic=runs", `.1","state":"pending"`)
-		s.want(confirmed, `"matched":0`)
+		s.want(confirmed, `"done":0`, `"refused":1`, "has had the run")
+	})
+	run("between", func(s queueSession, of string) {
+		s.add("between", "hourly", 2, `,"every":"1h","in":"1h"`)
+		confirmed := s.preview(bulkMove+of+`,"in":"5h"}`, `"matched":2`)
+		s.expect("schedule now --topic between --id hourly0" + at)
+		s.await("GET /v1/schedules?topic=between&id=hourly0", `.1","state":"pending"`)
+		s.want(confirmed, `"matched":2,"done":1`, `"refused":1`, "has had the run")
 	})
 	run("ended", func(s queueSession, of string) {
 		const declare = `POST /v1/topics/ended/records {"value":"v","schedule":{"id":"r","every":"1h","in":"0s","count":1}}`
@@ -172,13 +183,116 @@ func TestASeriesRunsOnlyAsShown(t *testing.T) {
 				s.T.Errorf("%s announces a run: %s", path, got)
 			}
 		}
+		s.want("GET /v1/schedules/timeline?topic=paused&step_ms=3600000", `"after":1,"paused":1`, `"series":[]`)
 		s.await("GET /v1/overview", `{"topic":"paused","pending":1,"paused":false}`)
 		s.wantOutput("schedule get paused --id hourly0"+at, "no run while it is paused")
 		s.wantOutput("schedule history --topic paused --id hourly0"+at, "has no next run")
 		due := inDays(2)
 		s.add("paused", "once", 1, fmt.Sprint(`,"due":`, due))
 		s.want("GET /v1/schedules/timeline?topic=paused", fmt.Sprint(`"first_due_ms":`, due))
+		s.expect("schedule resume paused --id hourly0" + at)
+		s.want("GET /v1/schedules/timeline?topic=paused&step_ms=3600000", `"after":0,"estimated":false`, `"total":2`)
 	})
+}
+
+// pages follows the cursors of a bulk request, and adds up its responses.
+func (s queueSession) pages(line string) (sum httpapi.BulkResponse) {
+	s.T.Helper()
+	for next := line; ; {
+		var a httpapi.BulkResponse
+		if err := json.Unmarshal([]byte(strings.TrimPrefix(s.want(next, "200 {"), "200 ")), &a); err != nil {
+			s.T.Fatal(err)
+		}
+		sum.Matched, sum.Done, sum.Refused = sum.Matched+a.Matched, sum.Done+a.Done, sum.Refused+a.Refused
+		if a.NextCursor == "" {
+			sum.Preview = a.Preview
+			return sum
+		}
+		next = fmt.Sprintf(`%s,"cursor":%q}`, strings.TrimSuffix(line, "}"), a.NextCursor)
+	}
+}
+
+// confirm returns the request for the change that a dry run has counted.
+func confirm(open string, dryRun httpapi.BulkResponse) string {
+	return fmt.Sprintf(`%s,"limit":1000,"preview":%q}`, open, dryRun.Preview)
+}
+
+func TestARepeatedDeliveryOfManySeriesUsesOneRunOfEach(t *testing.T) {
+	testenv.Slow(t)
+	const series, open = 2500, bulkMove + `{"topic":"many","key":"k","in":"0s"`
+	s := newQueueSessionIn(t, t.TempDir())
+	s.expect("topic create many --partitions 1")
+	// The other records keep the series from forming one range.
+	const pair = `,{"key":"k","value":"v","schedule":{"every":"1h","in":"1h"}},{"value":"v","schedule":{"in":"1h"}}`
+	for range series / 500 {
+		s.want(`POST /v1/topics/many/records {"records":[`+strings.Repeat(pair, 500)[1:]+"]}", "200 ")
+	}
+	confirmed := confirm(open, s.pages(open+`,"dry_run":true}`))
+	if first := s.pages(confirmed); first.Done != series || first.Refused != 0 {
+		t.Fatalf("at first: %+v", first)
+	}
+	s.await(fmt.Sprint("GET /v1/schedules/matches?topic=many&key=k&due_from=", time.Now().Add(time.Minute).UnixMilli()),
+		fmt.Sprintf(`{"matched":%d}`, series))
+	if again := s.pages(confirmed); again.Done != 0 || again.Refused != series {
+		t.Errorf("repeated: %+v", again)
+	}
+}
+
+func TestAChangeOfABusyTopicSucceedsAtTheFirstTry(t *testing.T) {
+	testenv.Slow(t)
+	const perSecond, perRequest = 10_000, 500
+	for name, change := range map[string][2]string{
+		"all": {bulkCancel, ""}, "key": {bulkCancel, `,"key":"k"`},
+		"due": {bulkCancel, fmt.Sprint(`,"due_to":`, inDays(9))}, "move": {bulkMove, `,"in":"5d"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, of := newQueueSessionIn(t, t.TempDir()), `{"topic":"`+name+`"`
+			s.expect("topic create " + name + " --partitions 2")
+			line := "POST /v1/topics/" + name + `/records {"records":[` +
+				strings.Repeat(`,{"key":"k","value":"v","schedule":{"in":"1d"}}`, perRequest)[1:] + "]}"
+			var sent atomic.Int64
+			var producer sync.WaitGroup
+			ctx, stop := context.WithCancel(s.T.Context())
+			defer producer.Wait()
+			defer stop()
+			started, acked := time.Now(), make(chan struct{}, 1)
+			tick := time.Tick(time.Second * perRequest / perSecond)
+			produce := func() {
+				defer stop()
+				for <-tick; ctx.Err() == nil; <-tick {
+					if got := s.call(line); !strings.HasPrefix(got, "200 ") {
+						s.T.Errorf("produce: %.200s", got)
+						return
+					}
+					sent.Add(perRequest)
+					select {
+					case acked <- struct{}{}:
+					default:
+					}
+				}
+			}
+			for range 8 { // A slow commit must not lower the rate.
+				producer.Go(produce)
+			}
+			awaitMore := func() {
+				for goal := sent.Load() + 4*perRequest; sent.Load() < goal && ctx.Err() == nil; {
+					select {
+					case <-acked:
+					case <-ctx.Done():
+					}
+				}
+			}
+			awaitMore()
+			open := change[0] + of + change[1]
+			shown := s.pages(open + `,"dry_run":true}`)
+			awaitMore()
+			if got := s.pages(confirm(open, shown)); got.Done != shown.Matched || got.Done == 0 {
+				s.T.Errorf("changed %d of the %d records that were shown", got.Done, shown.Matched)
+			}
+			s.T.Logf("%d records shown; %.0f arrived per second", shown.Matched,
+				float64(sent.Load())/time.Since(started).Seconds())
+		})
+	}
 }
 
 func TestPreviewsOfJobs(t *testing.T) {

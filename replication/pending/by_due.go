@@ -38,6 +38,7 @@ func (l *lister) listByDue(
 	indexCtx context.Context, parts []*partition.Partition, after cursor,
 ) (next string, _ error) {
 	sources, lookups := make(dueHeap, 0, len(parts)), pageScanMax
+	staged := int64(0)
 	for rank, part := range parts {
 		if err := l.updateIndex(indexCtx, part); err != nil {
 			return "", err
@@ -50,8 +51,11 @@ func (l *lister) listByDue(
 			}
 		}
 		if !s.isAtEnd() {
-			sources = append(sources, s)
+			sources, staged = append(sources, s), staged+part.Schedule().StagedBytes()
 		}
+	}
+	if staged > l.sieveBytes {
+		l.sieveBytes = 0 // The partitions without a sieve would end the page as early as ever.
 	}
 	// Finding the cursor's place in each partition must not use up the budget, or no page would
 	// advance.

@@ -119,11 +119,15 @@ func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 // WhyNotDue returns why the record cannot be moved to due, or "". It would be dropped or skipped
 // then, and not delivered.
 func (r *Record) WhyNotDue(due, now timer.UnixMs) string {
+	return whyNotDue(r.Paused, r.Expire, due, now)
+}
+
+func whyNotDue(isPaused bool, expire, due, now timer.UnixMs) string {
 	switch {
-	case r.Paused && due <= now:
+	case isPaused && due <= now:
 		return reasonPaused
-	case r.Expire != 0 && max(due, now) >= r.Expire:
-		return "it expires at " + time.UnixMilli(int64(r.Expire)).UTC().Format(time.RFC3339Nano) +
+	case expire != 0 && max(due, now) >= expire:
+		return "it expires at " + time.UnixMilli(int64(expire)).UTC().Format(time.RFC3339Nano) +
 			", so it would be dropped; give an earlier time, or add it again with a later expiry"
 	}
 	return ""

@@ -1,6 +1,7 @@
 package pending
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -19,6 +20,31 @@ type Count struct {
 	Paused  bool         `json:"Paused"`
 	// IsLagging is Gaps.IsLagging for this partition.
 	IsLagging bool `json:"Lagging,omitempty"`
+
+	skippedDue timer.UnixMs // the first due time, if only paused records are left
+}
+
+// wireCount is a Count whose NextDue is set even if only paused records are left, because version
+// 0.6.0 would show 0 as a time.
+type wireCount struct {
+	Count
+	IsSkipped bool `json:"IsSkipped,omitempty"` // no run is at NextDue
+}
+
+func countsToWire(counts []Count) []wireCount {
+	all := make([]wireCount, len(counts))
+	for i, c := range counts {
+		c.NextDue = cmp.Or(c.NextDue, c.skippedDue)
+		all[i] = wireCount{c, c.skippedDue != 0}
+	}
+	return all
+}
+
+func (w wireCount) count() Count {
+	if w.IsSkipped {
+		w.NextDue = 0
+	}
+	return w.Count
 }
 
 // Histogram groups pending records by the time until they are due. The earliest records are counted
@@ -93,6 +119,9 @@ func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error
 		}
 		if one.Pending > 0 {
 			one.NextDue, err = part.Schedule().FirstRun()
+			if err == nil && one.NextDue == 0 {
+				one.skippedDue, _, err = part.Schedule().FirstDue()
+			}
 			if err != nil {
 				return nil, part.ScheduleError(err)
 			}

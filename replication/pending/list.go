@@ -19,8 +19,8 @@ const (
 	// LimitMax bounds the records of one page.
 	LimitMax = 1000
 	// pageScanMax and pageScanBytesMax bound the reads for one page. The index has no record keys, so
-	// a filter by key may read many records that do not match. The byte limit can be exceeded by one
-	// record.
+	// a filter by key may read many records that do not match, unless a sieve helps. The byte limit
+	// can be exceeded by one record.
 	pageScanMax      = 10_000
 	pageScanBytesMax = 64 << 20
 	// pageEntriesMax bounds the index entries that one page examines without reading their records. A
@@ -75,6 +75,7 @@ func List(
 func newLister(ctx context.Context, f *Filter) *lister {
 	return &lister{
 		ctx: ctx, f: f, reads: pageScanMax, bytes: pageScanBytesMax, entries: pageEntriesMax,
+		sieves: map[*partition.Partition]*sieve{}, sieveBytes: pageSieveBytesMax,
 	}
 }
 
@@ -179,6 +180,9 @@ type lister struct {
 	bytes    int // the remaining budget in bytes
 	entries  int // the remaining budget in index entries
 	keyBytes int // the total size of the page's keys
+
+	sieves     map[*partition.Partition]*sieve
+	sieveBytes int64 // the remaining budget for filling them
 
 	// counts replaces records if isCounting is set.
 	isCounting bool
@@ -295,8 +299,12 @@ func (l *lister) listByPrefix(part *partition.Partition, from cursor) (full bool
 
 // addMapped adds the record of a schedule ID if it matches. Most counts need only the mapping.
 func (l *lister) addMapped(part *partition.Partition, m *index.IDMapping) (err error) {
-	e, ok, budget := m.Entry, true, &l.entries
-	if !m.IsWhole() || l.needsRecord(e) {
+	e, ok, budget, v := m.Entry, true, &l.entries, l.sieveOf(part)
+	if v.excludes(e) {
+		l.entries--
+		return nil
+	}
+	if !m.IsWhole() || l.needsRecord(e, v) {
 		budget = &l.reads
 		e, ok, err = part.Schedule().LookupID(m.ID)
 	}
@@ -304,7 +312,7 @@ func (l *lister) addMapped(part *partition.Partition, m *index.IDMapping) (err e
 		return part.ScheduleError(err)
 	}
 	mayMatch := ok && l.f.mayMatch(e) && l.isInReach(e)
-	if !mayMatch || !l.needsRecord(e) { // add charges for a record that it reads.
+	if !mayMatch || !l.needsRecord(e, v) { // add charges for a record that it reads.
 		*budget--
 	}
 	if mayMatch {
@@ -327,26 +335,31 @@ func (l *lister) add(part *partition.Partition, entries []entry.Entry) (seen int
 	if !l.isCounting {
 		delivering = part.Schedule().Delivering(entries)
 	}
+	v := l.sieveOf(part)
 	for i, e := range entries {
 		if i > 0 && l.isFull() {
 			return i, nil
 		}
-		if !l.isInReach(e) {
+		if !l.isInReach(e) || v.excludes(e) {
 			continue
 		}
 		var r Record
-		if l.needsRecord(e) {
+		if l.needsRecord(e, v) {
 			var isMatch bool
 			if r, isMatch, err = l.readMatch(part, e); err != nil {
 				return i, err
-			} else if !isMatch {
+			}
+			if !isMatch || l.isCounting {
+				l.waste(part, v)
+			}
+			if !isMatch {
 				continue
 			}
 		}
 		if l.isCounting {
 			l.count(part, 1)
 			if l.f.Reach != nil {
-				l.foresee(e, &r)
+				l.foresee(e, r.Expire, v)
 			}
 			continue
 		}
@@ -359,13 +372,18 @@ func (l *lister) add(part *partition.Partition, entries []entry.Entry) (seen int
 	return len(entries), nil
 }
 
-// needsRecord reports whether an index entry alone says too little. The preview of a move needs the
-// options of a series, and the expiry of a record that it postpones. No expiry precedes a due time.
-func (l *lister) needsRecord(e entry.Entry) bool {
-	if !l.isCounting || l.f.Key != nil {
+// needsRecord reports whether an index entry and the sieve say too little. The preview of a move
+// needs the expiry of a series, and of a record that it postpones. No other expiry precedes a due
+// time. Once the sieve knows which records expire, one of them is read for the reason.
+func (l *lister) needsRecord(e entry.Entry, v *sieve) bool {
+	switch {
+	case !l.isCounting:
 		return true
-	}
-	if l.f.Reach == nil || l.f.Reach.Due == 0 {
+	case v.covers(e):
+		return v.expires(e) && l.outlook().Reason == ""
+	case l.f.Key != nil:
+		return true
+	case l.f.Reach == nil || l.f.Reach.Due == 0:
 		return false
 	}
 	isPostponed := e.Due < max(l.f.Reach.Due, l.binding.now)

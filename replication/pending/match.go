@@ -35,6 +35,7 @@ type partitionMatches struct {
 	// A preview also has the fields of Counted.
 	End      entry.Position `json:"End,omitzero"`
 	Restless offsetset.Set  `json:"Restless,omitzero"`
+	Runs     offsetset.Set  `json:"Runs,omitzero"`
 }
 
 func matchByPartition(ctx context.Context, n Node, f Filter) (wireMatches, error) {

@@ -56,9 +56,10 @@ var (
 			return recordToWire(r), err
 		},
 	}
-	countOp = fanOut[string, []Count]{
-		"count pending", func(ctx context.Context, n *leaderView, topic string) ([]Count, error) {
-			return CountByPartition(ctx, n, topic)
+	countOp = fanOut[string, []wireCount]{
+		"count pending", func(ctx context.Context, n *leaderView, topic string) ([]wireCount, error) {
+			counts, err := CountByPartition(ctx, n, topic)
+			return countsToWire(counts), err
 		},
 	}
 	histogramOp = fanOut[timer.UnixMs, wireHistogram]{
@@ -243,7 +244,10 @@ func (c *Operations) CountAllowedPending(
 	ctx context.Context, topic string, allows TopicFilter,
 ) ([]Count, Gaps, error) {
 	responses, gaps, err := countOp.gather(ctx, c, allows.scopeOf(c.node.Image(), topic, -1), topic)
-	counts := slices.Concat(responses...)
+	var counts []Count
+	for _, w := range slices.Concat(responses...) {
+		counts = append(counts, w.count())
+	}
 	gaps.IsLagging = slices.ContainsFunc(counts, func(c Count) bool { return c.IsLagging })
 	slices.SortFunc(counts, func(a, b Count) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))

@@ -18,7 +18,8 @@ import (
 //
 // A record's key, ID and staging offset never change, so one end for each partition excludes all
 // later records. Only a due time changes, and only that of a moved or recurring record. Where that
-// matters, such a record is *restless*, and the preview notes it by itself.
+// matters, such a record is *restless*, and the preview notes it by itself. A move instead notes
+// the current run of each series, so that neither it nor its repetition uses up another.
 
 const (
 	// restlessRangesMax bounds the ranges of restless records in a Reach. Beyond it, the smallest
@@ -26,6 +27,8 @@ const (
 	restlessRangesMax = 2000
 	// runSlots is the number of consecutive runs of a record that a Reach tells apart.
 	runSlots = 16
+	// slotBits is the width of a staging offset in Counted.Runs.
+	slotBits = 56
 )
 
 // errUnbound means that a leader has ignored Filter.Reach.
@@ -45,7 +48,37 @@ type Reach struct {
 // Counted is the part of a Reach for one partition.
 type Counted struct {
 	End      entry.Position `json:"End"`               // follows all counted records
-	Restless offsetset.Set  `json:"Restless,omitzero"` // see Filter.slots
+	Restless offsetset.Set  `json:"Restless,omitzero"` // staging offsets
+	// Runs has the runPlace of each series that a move has counted. It is never coarsened, because
+	// a gap may hold the next run of another series.
+	Runs offsetset.Set `json:"Runs,omitzero"`
+}
+
+// runPlace numbers the runs so that neighboring series of the same age form one range.
+func runPlace(offset timer.Offset, run entry.Occurrence) timer.Offset {
+	return timer.Offset(run%runSlots)<<slotBits + offset
+}
+
+// hasSeries reports whether Runs has any run of the series at an offset.
+func (c *Counted) hasSeries(offset timer.Offset) bool {
+	for run := range entry.Occurrence(runSlots) {
+		if c.Runs.Has(runPlace(offset, run)) {
+			return true
+		}
+	}
+	return false
+}
+
+// ReasonHasRun is why a move leaves out a record for which HasRun is true.
+const ReasonHasRun = "it has had the run that the preview showed; to change its next run too, " +
+	"preview the change again"
+
+// HasRun reports whether a listed record is a series whose counted run is over, so that the move
+// must leave it alone. r may be nil.
+func (r *Reach) HasRun(record *Record) bool {
+	at := record.Position
+	return r != nil && r.Due != 0 && record.Recurs() &&
+		!r.Partitions[record.Partition].Runs.Has(runPlace(at.Offset, at.Occurrence))
 }
 
 // Preview is one page of the count of a bulk command.
@@ -108,15 +141,17 @@ func (r *Reach) add(parts []partitionMatches) {
 	maps.Copy(all, r.Partitions)
 	for i := range parts {
 		p := &parts[i]
-		all[p.Partition] = Counted{p.End, offsetset.Union(all[p.Partition].Restless, p.Restless)}
+		old := all[p.Partition]
+		all[p.Partition] = Counted{
+			p.End, offsetset.Union(old.Restless, p.Restless), offsetset.Union(old.Runs, p.Runs),
+		}
 	}
 	for _, c := range all {
 		ranges += c.Restless.Len()
 	}
 	for index, c := range all {
-		all[index] = Counted{
-			c.End, c.Restless.Coarsen(c.Restless.Len() * restlessRangesMax / max(ranges, 1)),
-		}
+		c.Restless = c.Restless.Coarsen(c.Restless.Len() * restlessRangesMax / max(ranges, 1))
+		all[index] = c
 	}
 	r.Partitions = all
 }
@@ -125,19 +160,14 @@ func (r *Reach) add(parts []partitionMatches) {
 // match it.
 func (f *Filter) HasDueRange() bool { return f.DueFrom != 0 || f.DueTo != 0 }
 
-// slots returns the place of a restless record in Counted.Restless, or an empty range for another
-// record. A move notes only the current run, so that its repetition does not use up the next.
-func (f *Filter) slots(e entry.Entry) (first, end timer.Offset) {
-	first = e.Offset * runSlots
-	switch {
-	case f.Reach.Due != 0 && e.Flags.Has(entry.Recurs):
-		first += timer.Offset(e.Occurrence % runSlots)
-		return first, first + 1
-	case f.HasDueRange() && e.Flags.Has(entry.Recurs|entry.Moved):
-		return first, first + runSlots
-	default:
-		return 0, 0
-	}
+// movesRun reports whether an entry is a series that a Reach notes in Counted.Runs.
+func (f *Filter) movesRun(e entry.Entry) bool {
+	return f.Reach.Due != 0 && e.Flags.Has(entry.Recurs)
+}
+
+// isRestless reports whether a Reach notes any other entry in Counted.Restless.
+func (f *Filter) isRestless(e entry.Entry) bool {
+	return f.HasDueRange() && e.Flags.Has(entry.Recurs|entry.Moved)
 }
 
 // binding is the state of a lister whose filter has a Reach.
@@ -145,8 +175,8 @@ type binding struct {
 	topic metadata.TopicID
 	now   timer.UnixMs
 	// These fields are for the current partition.
-	counted  Counted
-	restless []offsetset.Set
+	counted        Counted
+	restless, runs []offsetset.Set
 }
 
 // bindTopic refuses a Reach whose offsets are those of another topic.
@@ -163,7 +193,7 @@ func (l *lister) bindTopic(n Node) error {
 func (l *lister) listBound(part *partition.Partition, from cursor) (full bool, err error) {
 	f, b := l.f, &l.binding
 	counted, isKnown := f.Reach.Partitions[part.Index()]
-	b.counted, b.restless = counted, b.restless[:0]
+	b.counted, b.restless, b.runs = counted, b.restless[:0], b.runs[:0]
 	switch {
 	case !isKnown && (f.Reach.IsComplete || !l.isCounting):
 		return false, nil
@@ -184,32 +214,49 @@ func (l *lister) listBound(part *partition.Partition, from cursor) (full bool, e
 	}
 	full, err = l.list(part, from)
 	last.Restless = offsetset.Union(b.restless...).Coarsen(restlessRangesMax)
+	last.Runs = offsetset.Union(b.runs...)
 	if err == nil && last.Matched > 0 {
 		err = checkDue(part, f.Reach.Due, b.now)
 	}
 	return full, err
 }
 
-// isInReach reports whether the filter's Reach, if there is one, lets the page have an entry.
+// isInReach reports whether the filter's Reach, if there is one, lets the page have an entry. A
+// series stays in the list after its counted run, so that the move can say why it leaves it out.
 func (l *lister) isInReach(e entry.Entry) bool {
-	if l.f.Reach == nil {
-		return true
-	}
 	c := &l.binding.counted
-	first, end := l.f.slots(e)
-	return e.Offset < c.End.Offset && (l.isCounting || first == end || c.Restless.Has(first))
+	switch {
+	case l.f.Reach == nil:
+		return true
+	case e.Offset >= c.End.Offset:
+		return false
+	case l.isCounting:
+		return true
+	case l.f.movesRun(e):
+		return c.hasSeries(e.Offset)
+	}
+	return !l.f.isRestless(e) || c.Restless.Has(e.Offset)
 }
 
-// foresee adds a match to the preview of its partition. r is empty unless needsRecord is true.
-func (l *lister) foresee(e entry.Entry, r *Record) {
+// outlook returns that of the current partition of a preview.
+func (l *lister) outlook() *Outlook { return &l.counts[len(l.counts)-1].Outlook }
+
+// foresee adds a match to the preview of its partition. expire is 0 unless the record was read.
+func (l *lister) foresee(e entry.Entry, expire timer.UnixMs, v *sieve) {
 	b, due := &l.binding, l.f.Reach.Due
-	o := &l.counts[len(l.counts)-1].Outlook
-	if reason := r.WhyNotDue(due, b.now); due != 0 && reason != "" {
-		o.Add(Outlook{Refused: 1, Reason: reason})
-	} else {
-		o.MovesRuns = o.MovesRuns || due != 0 && r.Recurs()
+	if due != 0 {
+		reason := whyNotDue(e.Flags.Has(entry.Paused), expire, due, b.now)
+		if reason != "" || v.expires(e) {
+			l.outlook().Add(Outlook{Refused: 1, Reason: reason})
+		} else if e.Flags.Has(entry.Recurs) {
+			l.outlook().MovesRuns = true
+		}
 	}
-	if first, end := l.f.slots(e); first < end {
-		b.restless = append(b.restless, offsetset.Range(first, end))
+	switch {
+	case l.f.movesRun(e):
+		place := runPlace(e.Offset, e.Occurrence)
+		b.runs = append(b.runs, offsetset.Range(place, place+1))
+	case l.f.isRestless(e):
+		b.restless = append(b.restless, offsetset.Range(e.Offset, e.Offset+1))
 	}
 }

@@ -41,6 +41,10 @@ func (l *lister) fill(s *source, limit int) error {
 	if len(s.entries) > 0 {
 		return nil
 	}
+	v := l.sieveOf(s.part)
+	if v.hasFew {
+		return l.fillFromSieve(s, v)
+	}
 	from, misses := s.next, 0
 	s.entries, s.next = s.buffer[:0], entry.MaxKey
 	l.entries -= seekEntries
@@ -52,7 +56,7 @@ func (l *lister) fill(s *source, limit int) error {
 		case len(s.entries) == limit, misses == 2*seekEntries:
 			s.next = e.Key
 			return false
-		case l.f.mayMatch(e):
+		case l.f.mayMatch(e) && !v.excludes(e):
 			s.entries, misses = append(s.entries, e), 0
 		default:
 			misses++

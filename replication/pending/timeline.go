@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
@@ -23,6 +24,8 @@ const (
 	// candidatesMax is the number of series that a leader offers. The topics that are largest in the
 	// cluster are usually among them, which saves a second request.
 	candidatesMax = 4 * seriesMax
+	// pausedTimeout bounds the search for paused records in the first timelines after a start.
+	pausedTimeout = 2 * time.Second
 )
 
 // TimeRange is a number of consecutive buckets of equal length.
@@ -36,7 +39,9 @@ type TimeRange struct {
 type Timeline struct {
 	Pending       int64 // the exact total
 	Before, After int64 // the records that are due outside of the range
-	IsEstimated   bool
+	// Paused counts the paused records. They have no next run, so they are part of After.
+	Paused      int64
+	IsEstimated bool
 	// FirstDue and LastDue span all records, also outside of the range. FirstDue passes over paused
 	// records. Both are 0 without others.
 	FirstDue, LastDue timer.UnixMs
@@ -75,6 +80,7 @@ type timelineRequest struct {
 type timelinePart struct {
 	Before      int64            `json:"Before"`
 	After       int64            `json:"After"`
+	Paused      int64            `json:"Paused,omitempty"`
 	IsEstimated bool             `json:"IsEstimated"`
 	FirstDue    timer.UnixMs     `json:"FirstDue"`
 	LastDue     timer.UnixMs     `json:"LastDue"`
@@ -108,12 +114,16 @@ func (q timelineRequest) count(ctx context.Context, n Node) (timelinePart, error
 		return t, err
 	}
 	plan, tally := planRange(ctx, schedulesOf(parts), edges), dues.NewTally(edges)
+	pausedCtx, cancel := context.WithTimeout(ctx, pausedTimeout)
+	defer cancel()
 	t.Rest.Counts = make([]int64, q.Range.Buckets)
 	for i, part := range parts {
 		if err := ctx.Err(); err != nil {
 			return t, err
 		}
-		if err := cmp.Or(plan.count(part.Schedule(), &tally), t.span(part)); err != nil {
+		err := cmp.Or(plan.count(part.Schedule(), &tally), t.span(part),
+			t.setPausedAside(pausedCtx, part, edges, tally.Counts))
+		if err != nil {
 			return t, part.ScheduleError(err)
 		}
 		if i+1 == len(parts) || parts[i+1].Topic() != part.Topic() {
@@ -121,8 +131,25 @@ func (q timelineRequest) count(ctx context.Context, n Node) (timelinePart, error
 			clear(tally.Counts)
 		}
 	}
-	t.IsEstimated, t.IsLagging = slices.Max(tally.Estimated) > 0, len(lagging) > 0
+	t.IsEstimated, t.IsLagging = t.IsEstimated || slices.Max(tally.Estimated) > 0, len(lagging) > 0
 	return t, nil
+}
+
+// setPausedAside moves a partition's paused records from the slots of the runs that they skip to
+// the last slot.
+func (t *timelinePart) setPausedAside(
+	ctx context.Context, part *partition.Partition, edges []timer.UnixMs, slots []int64,
+) error {
+	paused, isComplete, err := part.Schedule().Summary().Paused(ctx)
+	for _, due := range paused {
+		if slot, _ := slices.BinarySearch(edges, due+1); slots[slot] > 0 { // An estimate may lack it.
+			slots[slot]--
+			slots[len(edges)]++
+			t.Paused++
+		}
+	}
+	t.IsEstimated = t.IsEstimated || !isComplete
+	return err
 }
 
 // span extends FirstDue and LastDue to a partition's records.
@@ -198,7 +225,7 @@ func mergeTimeline(r TimeRange, parts []timelinePart, topics []string) Timeline 
 		t.Series = append(t.Series, Series{Topic: topic, Counts: make([]int64, r.Buckets)})
 	}
 	for _, part := range parts {
-		t.Before, t.After = t.Before+part.Before, t.After+part.After
+		t.Before, t.After, t.Paused = t.Before+part.Before, t.After+part.After, t.Paused+part.Paused
 		t.FirstDue, t.LastDue = min(t.FirstDue, part.FirstDue), max(t.LastDue, part.LastDue)
 		t.IsEstimated = t.IsEstimated || part.IsEstimated
 		for _, s := range append(part.Series, part.Rest) {

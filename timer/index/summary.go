@@ -46,6 +46,7 @@ type Summary struct {
 	mu   struct {
 		lockorder.Mutex[lockorder.Leaf]
 		dues.Summary
+		paused   pausedKeys
 		isLoaded bool   // Load or Drop has initialized the summary
 		stamp    stamp  // identifies the entries; zero while a rebuild is in progress
 		stored   *stamp // that of the summary in the database, if it is known
@@ -140,6 +141,7 @@ func (s *Summary) load(a *Applied) error {
 	}
 	s.locked(func() {
 		s.mu.Summary, s.mu.isLoaded, s.mu.stamp, s.mu.stored = summary, true, current, stored
+		s.mu.paused = pausedKeys{unread: entry.MinKey}
 	})
 	return nil
 }
@@ -151,6 +153,7 @@ func (s *Summary) reset(drop func() error) error {
 	defer s.locked(func() {
 		s.mu.Summary = dues.New(uint64(s.p), 0, entry.MinKey)
 		s.mu.isLoaded, s.mu.stamp, s.mu.stored = true, stamp{}, nil
+		s.mu.paused = pausedKeys{unread: entry.MaxKey}
 	})
 	return drop()
 }
@@ -170,6 +173,7 @@ func commitCounted(s *Summary, b *pebble.Batch, c *Change) error {
 	s.mu.Add(c.Add)
 	s.mu.Add(c.Update[:c.Rekeyed])
 	s.mu.Update(c.Update[c.Rekeyed:])
+	s.mu.paused.apply(c)
 	switch {
 	case c.Applied != nil:
 		s.mu.stamp = stampOf(c.Applied)

@@ -97,6 +97,8 @@ test('no page announces a run of a paused cron', async ({ page, server }) => {
   await server.api('POST', 'v1/schedules/pause', { topic: 'reports', id: 'hourly' });
   const announcement = /in \d+ [a-z]|last run\./;
   await open(page, server, '#/timeline');
+  await expect(page.locator('.chart-caption')).toContainText(/^0 records.*1 paused/);
+  await expect(page.locator('.chart-caption')).not.toContainText('later');
   for (const route of ['timeline', '', 'pending', 'queues/reports?state=scheduled']) {
     await ui.visit(page, `#/${route}`);
     await expect(ui.rows(page), route).toHaveCount(1);

@@ -71,12 +71,12 @@ func (r *request) bulkBody() map[string]any {
 	return body
 }
 
-// applyBulk applies the operation to the selection and prints the totals. token may be empty.
-func (r *request) applyBulk(sel *selection, token string) error {
+// applyBulk applies the operation to the selection and prints the totals.
+func (r *request) applyBulk(sel *selection, s shown) error {
 	cmd, o := r.cmd, r.o
 	m := &bulkOperation{client: r.PacedClient(), path: o.bulkPath, body: r.bulkBody()}
-	if token != "" {
-		m.body["preview"] = token
+	if s.token != "" {
+		m.body["preview"] = s.token
 	}
 	if output.IsTerminal(os.Stderr) {
 		m.screen = cmd.ErrOrStderr()
@@ -109,6 +109,10 @@ func (r *request) applyBulk(sel *selection, token string) error {
 	}
 	if m.sum.NotPending > 0 {
 		text += fmt.Sprintf("; %d were no longer pending", m.sum.NotPending)
+	}
+	if s.records > m.sum.Done+m.sum.Refused+m.sum.NotPending+m.sum.Unchanged {
+		text += fmt.Sprintf("; the others of the %d in the preview were delivered, cancelled or moved "+
+			"meanwhile", s.records)
 	}
 	text += output.NoteLine(m.sum.Note)
 	if why := m.sum.JobsUncounted; why != "" {

@@ -68,17 +68,23 @@ func (r *request) confirm(sel *selection) error {
 		return usage.Errorf("the selection may match many records: add --yes, or review them first " +
 			"with --dry-run")
 	}
-	return commonflag.Change[string]{
-		Preview: func(p *output.Printer) (string, string, error) {
-			token, err := r.showPreview(p, true)
-			return token, r.o.question, err
+	return commonflag.Change[shown]{
+		Preview: func(p *output.Printer) (shown, string, error) {
+			s, err := r.showPreview(p, true)
+			return s, r.o.question, err
 		},
-		Apply: func(token string) error { return r.applyBulk(sel, token) },
+		Apply: func(s shown) error { return r.applyBulk(sel, s) },
 	}.Ask(r.cmd)
 }
 
+// shown is what a user has confirmed. It is zero without a preview.
+type shown struct {
+	token   string
+	records int // including the refused ones
+}
+
 // showPreview prints the records and the jobs that the operation would change.
-func (r *request) showPreview(p *output.Printer, needsToken bool) (token string, err error) {
+func (r *request) showPreview(p *output.Printer, needsToken bool) (_ shown, err error) {
 	ctx, client, started := r.cmd.Context(), r.Client(), r.Printer(r.cmd).Now
 	v := preview{DryRun: true, Schedules: []httpapi.Schedule{}}
 	v.whyNot = func(one *httpapi.Schedule) string {
@@ -102,13 +108,13 @@ func (r *request) showPreview(p *output.Printer, needsToken bool) (token string,
 		v.DueMs, err = newDue(r.body, p.Now)
 	}
 	if err != nil {
-		return "", err
+		return shown{}, err
 	}
 	if v.Matched+v.Refused == 0 && r.o.use != "cancel" {
 		v.Note = noteOn(ctx, client, r.selected)
 	}
 	defer warnLagging(r.cmd, v.Lagging)
-	return v.token, v.print(p, r.o)
+	return shown{v.token, v.Matched + v.Refused}, v.print(p, r.o)
 }
 
 // newDue returns the due time that the request body of a move asks for, or 0 without a body.

@@ -124,7 +124,7 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 			case sel.id == "" && !yes:
 				return r.confirm(&sel)
 			}
-			return r.applyBulk(&sel, "")
+			return r.applyBulk(&sel, shown{})
 		},
 	})
 	if o.register != nil {

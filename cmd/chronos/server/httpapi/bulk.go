@@ -124,6 +124,11 @@ func (c *call) runBulk(bulk *bulkCommand, f pending.Filter) (any, error) {
 		}
 	}
 	records = slices.DeleteFunc(records, func(r pending.Record) bool { return cursor.HasSeen(&r) })
+	matched := len(records)
+	records = slices.DeleteFunc(records, func(r pending.Record) bool { return f.Reach.HasRun(&r) })
+	if len(records) < matched {
+		bulk.counts.Refused, bulk.counts.Reason = matched-len(records), pending.ReasonHasRun
+	}
 	if op == pending.Move { // A page is admitted as a whole, so that a refused one can be repeated.
 		if err := c.admitEarlierRuns(due, records...); err != nil {
 			return nil, err
@@ -131,14 +136,14 @@ func (c *call) runBulk(bulk *bulkCommand, f pending.Filter) (any, error) {
 	}
 	jobs, err := bulk.runPage(&f, records, next == "")
 	response := bulk.counts.BulkResponse
-	response.Matched, response.DueMs = response.Matched+len(records), due
+	response.Matched, response.DueMs = response.Matched+matched, due
 	if c.deliversNow(op, due) {
 		response.Warnings = usedRunWarnings(bulk.counts.changed...)
 	}
 	if jobs != nil && !jobs.IsEmpty() {
 		response.Jobs = jobs
 	}
-	c.auditBulk(op, f.Topic, len(records), &response, err)
+	c.auditBulk(op, f.Topic, matched, &response, err)
 	if err != nil {
 		// The page is incomplete, so return the cursor that repeats it.
 		p := *problemOf(err)

@@ -50,8 +50,7 @@ paths:
       description: >-
         Without the parameter order, the server chooses the order, which is by due time within a
         partition. With order or recurring, a page is partial if a broker does not respond. Filtering by key
-        requires reading the records, so one page scans at most 10,000 records or 64 MiB, and its
-        cursor continues from there.
+        requires reading the records, so a page may be short or empty, and its cursor continues the search.
       parameters:
         - { $ref: "#/components/parameters/topic" }
         - { $ref: "#/components/parameters/partition" }
@@ -207,7 +206,7 @@ paths:
       summary: Count the pending records that match a filter
       description: >-
         Counts what a list or a bulk command with the same filter would reach. One request examines up to 500,000
-        index entries, or 10,000 records for a filter by key or ID prefix. Follow the cursor and add up the pages.
+        index entries, and fewer if it must read their records. Follow the cursor and add up the pages.
       parameters:
         - { $ref: "#/components/parameters/topic" }
         - { $ref: "#/components/parameters/partition" }
@@ -2706,6 +2705,7 @@ components:
       required: [configs]
       properties:
         configs: { type: array, items: { $ref: "#/components/schemas/TopicConfig" } }
+        losses: { type: array, items: { type: string }, description: "In a dry run, what the change deletes besides the records in deletes" }
         deletes:
           type: object
           description: In the dry run of a shorter retention, what the topic may then delete at once
@@ -3144,7 +3144,8 @@ components:
         step_ms: { type: integer, format: int64 }
         pending: { type: integer, format: int64, description: "Exact total, equal to before, after and the totals of the series" }
         before: { type: integer, format: int64, description: Records that are due before from_ms }
-        after: { type: integer, format: int64, description: Records that are due after the last bucket }
+        after: { type: integer, format: int64, description: "Records that are due after the last bucket, or paused" }
+        paused: { type: integer, format: int64, description: "The paused records, which are part of after" }
         estimated: { type: boolean, description: Some of the numbers other than pending are estimates }
         first_due_ms: { type: integer, format: int64, description: "The earliest due time of a record that is not paused, also outside of the range" }
         last_due_ms: { type: integer, format: int64, description: "The latest due time, also outside of the range" }
@@ -3259,7 +3260,7 @@ components:
       description: >-
         The last response of a dry run has this token. Pass it with each step of the same request, which
         then reaches only what the dry run has counted, or changes nothing and fails with stale-preview.
-        It is absent if it would exceed 28 KiB, which takes thousands of partitions
+        It is absent if it would exceed 28 KiB, which takes thousands of partitions, or of series in a move
     Order:
       type: object
       required: [done]
@@ -3301,7 +3302,7 @@ components:
         done: { type: integer, format: int64, description: Records that were changed }
         unchanged: { type: integer, format: int64, description: Records that already had the target due time }
         not_pending: { type: integer, format: int64, description: Records that were no longer pending when processed }
-        refused: { type: integer, format: int64, description: "Records that keep their time, because they would expire or are paused" }
+        refused: { type: integer, format: int64, description: "Records that keep their time, because they would expire, are paused, or have had the previewed run" }
         reason: { type: string, description: Why one of the refused records keeps its time }
         due_ms: { type: integer, format: int64, description: The target due time of a move }
         warnings: { type: array, items: { type: string }, description: Says that a delivery now uses up the run of a recurring record }
@@ -3638,11 +3639,13 @@ components:
       properties:
         brokers: { $ref: "#/components/schemas/NodeIDs" }
         dry_run: { $ref: "#/components/schemas/PlanOnly" }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
     BalanceRequest:
       type: object
       additionalProperties: false
       properties:
         dry_run: { $ref: "#/components/schemas/PlanOnly" }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
     PartitionMoveRequest:
       type: object
       additionalProperties: false
@@ -3748,6 +3751,7 @@ components:
               before: { $ref: "#/components/schemas/RackLoad" }
               after: { $ref: "#/components/schemas/RackLoad" }
         warnings: { type: array, items: { type: string }, description: "How the plan makes the cluster worse, or falls short of the request" }
+        preview: { $ref: "#/components/schemas/PreviewToken" }
     RackLoad:
       type: object
       required: [brokers, critical_partitions]

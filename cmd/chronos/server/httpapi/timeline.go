@@ -22,7 +22,8 @@ type Timeline struct {
 	StepMs      int64        `json:"step_ms"`
 	Pending     int64        `json:"pending"` // exact total
 	Before      int64        `json:"before"`  // due before FromMs
-	After       int64        `json:"after"`   // due after the last bucket
+	After       int64        `json:"after"`   // due after the last bucket, or paused
+	Paused      int64        `json:"paused,omitempty"`
 	Estimated   bool         `json:"estimated"`
 	FirstDueMs  timer.UnixMs `json:"first_due_ms,omitempty"`
 	LastDueMs   timer.UnixMs `json:"last_due_ms,omitempty"`
@@ -70,6 +71,7 @@ func timelineOfSchedules(c *call) (any, error) {
 		NowMs: now, FromMs: r.From, StepMs: r.StepMs, Pending: t.Pending, Before: t.Before,
 		After: t.After, Estimated: t.IsEstimated, FirstDueMs: t.FirstDue, LastDueMs: t.LastDue,
 		Series: []Series{}, Unreachable: t.Unreachable, Offline: t.Offline, Lagging: t.IsLagging,
+		Paused: t.Paused,
 	}
 	for _, s := range t.Series {
 		response.Series = append(response.Series, Series(s))

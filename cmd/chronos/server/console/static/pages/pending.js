@@ -77,21 +77,27 @@ async function previewAll(path, body) {
   const change = await preview((fields) =>
     post(path, {}, { ...body, ...fields, ...limitOf(fields) }),
   );
-  if (change.found.matched === 0) throw new Error('no pending record matches the filter');
+  const { matched, jobs } = change.found;
+  if (matched === 0 && !jobs) throw new Error('no pending record matches the filter');
   return change;
 }
 
-/** @param {string} verb in the past tense */
-function reporting(verb) {
+/**
+ * @param {string} verb in the past tense
+ * @param {number} shown the number of records in the preview
+ */
+function reporting(verb, shown) {
   return (/** @type {Schemas['Many']} */ total) => {
-    const { done, unchanged, not_pending: late, refused, reason, jobs } = total;
+    const { done, unchanged, refused = 0, reason, jobs } = total;
+    // A later page finds moved records again, so the number of unchanged ones may be too high.
+    const kept = done === 0 ? unchanged : 0;
+    const late = total.next_cursor ? total.not_pending : shown - done - refused - kept;
     return [
       `${verb} ${plural(done, 'record')}.`,
-      // A later page finds moved records again, so the number of unchanged ones says little.
-      done === 0 && unchanged > 0 ? ' The matching records already had this due time.' : '',
+      kept > 0 ? ' The matching records already had this due time.' : '',
       jobs?.dropped ? ` Dropped ${plural(jobs.dropped, 'job')} in queues.` : '',
       total.jobs_uncounted ? ' Their jobs in queues are cancelled too, but were not counted.' : '',
-      late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
+      late > 0 ? ` ${count(late)} had already been delivered, cancelled or moved.` : '',
       refused ? ` ${count(refused)} kept the old time. For one of them, ${reason}.` : '',
     ].join('');
   };
@@ -111,7 +117,7 @@ async function cancelAll(filter) {
     body: [describe(filter), h('p', {}, warning), found.jobs && jobsNotice(found.jobs)],
     confirm: label,
     danger: true,
-    run: (_, progress) => apply(progress, reporting('Cancelled')),
+    run: (_, progress) => apply(progress, reporting('Cancelled', found.matched)),
   };
 }
 
@@ -138,7 +144,7 @@ async function moveAll(filter, due) {
       refused > 0 && ui.notice('warn', 'refused', messageOf(stay)),
     ],
     confirm: label,
-    run: (_, progress) => apply(progress, reporting(due ? 'Moved' : 'Released')),
+    run: (_, progress) => apply(progress, reporting(due ? 'Moved' : 'Released', matched)),
   };
 }
 

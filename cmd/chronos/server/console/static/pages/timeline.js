@@ -108,7 +108,8 @@ function controls({ from, to }, preset, timeline) {
  * @param {string | undefined} topic
  */
 function chart(timeline, topic) {
-  const { from_ms: from, step_ms: step, buckets: steps, before, after } = timeline;
+  const { from_ms: from, step_ms: step, buckets: steps, before, paused = 0 } = timeline;
+  const after = timeline.after - paused;
   const to = from + steps * step;
   const named = timeline.series.flatMap((one) => one.topic ?? []).sort();
   const series = timeline.series
@@ -130,10 +131,9 @@ function chart(timeline, topic) {
       h('span', {}, ui.link(list(from, to), shown), ` from ${dateTime(from)} to ${dateTime(to)}`),
       before > 0 && ui.link(list(undefined, from), `${amount(before, bound)} earlier`),
       after > 0 && ui.link(list(Math.min(to, latestTime)), `${amount(after, bound)} later`),
+      paused > 0 && h('span', {}, `${amount(paused, bound)} paused`),
       ui.muted(`Each bar is ${duration(step)}.`),
-      ui.muted(
-        'The chart shows only the next run of a recurring record, even if a pause skips it.',
-      ),
+      ui.muted('The chart shows only the next run of a recurring record.'),
     ),
     h(
       'div',
