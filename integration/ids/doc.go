@@ -9,7 +9,9 @@
 // freezes processes, and adds librdkafka. It also runs against a release that CHRONOS_BIN names.
 //
 // In TestLibraries, the client for Python or TypeScript sends all operations and runs all jobs.
-// Three brokers are killed, frozen and restarted in turn. Workers are frozen, stopped and killed.
+// Three brokers are killed, frozen and restarted in turn. Workers are frozen, stopped and killed
+// while they run jobs, and handlers hang until their time limit. The load lasts until each of those
+// has happened.
 //
 // Each seed has some of the features in features_test.go, and the default seeds together have all.
 // If a feature has had no effect, a test adds a few seeds with it, and fails if it still has none.

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,10 +18,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/idoracle"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // The programs testdata/application.* take the arguments ROLE URLS PORT TOPIC GROUP COUNT, and connect to the test at
@@ -30,12 +33,15 @@ import (
 const (
 	libraryCallers     = 6
 	libraryConcurrency = 4
+	// libraryTimeout is longer than the work of a job that does not hang.
+	libraryTimeout = 5 * time.Second
 )
 
 type library struct {
 	*run
 	name    string
 	command *exec.Cmd // without the arguments; it is only copied
+	fates   *fates
 }
 
 // TestLibraries lets a client library send all operations and run all jobs.
@@ -54,8 +60,14 @@ func TestLibraries(t *testing.T) {
 					turn++
 					return faults[turn%len(faults)](r, c, rng)
 				}
-				r.faultsMin, r.startClients = len(faults), library{r, client.Name, command}.start
+				l := library{r, client.Name, command, &fates{counts: map[fate]int{}}}
+				r.faultsMin, r.startClients, r.timeLimit = len(faults), l.start, libraryTimeout
+				r.lacksEffects = func() bool { return len(l.fates.missing()) > 0 }
 				r.perform()
+				t.Logf("the workers' fates: %v", l.fates.counts)
+				if missing := l.fates.missing(); len(missing) > 0 {
+					t.Errorf("no worker with a running job was %q", missing)
+				}
 				isCompleted := func(a idoracle.Attempt) bool { return a.Verdict == idoracle.Succeeds && a.Confirmed != 0 }
 				if count(r.history.Attempts, isCompleted) == 0 {
 					t.Error("the witnesses have seen no confirmed completion")
@@ -139,7 +151,7 @@ func (l library) startCallers(producers *crew) {
 			switch {
 			case err == nil && failure == "":
 				l.acknowledge(s)
-			case strings.Contains(failure, "schedule-expire"): // The call has outlasted the job's deadline.
+			case strings.Contains(failure, "schedule.expire"): // The call has outlasted the job's deadline.
 				s.IsAborted = strings.HasPrefix(failure, "InvalidError") // That class promises no effect.
 			default: // Each fault is far shorter than a call's retries.
 				l.t.Errorf("the call %v has failed: %v %s", callOf(s), err, failure)
@@ -164,13 +176,43 @@ func callOf(s step) object {
 	return call
 }
 
+// fate is what happens to a worker's process while one of its handlers runs a job.
+type fate string
+
+const (
+	isKilled  fate = "killed"
+	isStopped fate = "stopped"
+	isFrozen  fate = "frozen" // for longer than a lock
+	hangs     fate = "hung until the time limit"
+)
+
+var allFates = []fate{isKilled, hangs, isFrozen, isStopped}
+
+// fates counts the fates that were seen to strike a running job.
+type fates struct {
+	mu     sync.Mutex
+	counts map[fate]int
+}
+
+func (f *fates) add(one fate) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.counts[one]++
+}
+
+func (f *fates) missing() []fate {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(allFates), func(one fate) bool { return f.counts[one] > 0 })
+}
+
 type libraryWorker struct {
 	library
 	group *idoracle.Group
 	lives int
 }
 
-// live runs one process. In turn, it is frozen for longer than a lock and then stopped, only stopped, or killed.
+// live runs one process, which meets the next fate.
 func (w *libraryWorker) live(rng *rand.Rand) {
 	via := newWitness(w.run)
 	defer via.close()
@@ -182,50 +224,96 @@ func (w *libraryWorker) live(rng *rand.Rand) {
 	var handlers sync.WaitGroup
 	defer handlers.Wait()
 	defer p.listener.Close()
-	seed := rng.Uint64()
+	seed, holds := rng.Uint64(), make(chan chan struct{})
 	handlers.Go(func() {
 		for n := uint64(0); ; n++ {
 			conn, err := p.listener.Accept()
 			if err != nil {
 				return
 			}
-			handlers.Go(func() { w.handle(rand.New(rand.NewPCG(seed, n)), via, conn) })
+			handlers.Go(func() { w.handle(rand.New(rand.NewPCG(seed, n)), via, conn, holds) })
 		}
 	})
 	select {
 	case <-via.isUsed: // The process now handles SIGTERM.
 	case <-time.After(patience):
 	}
-	time.Sleep(between(rng, time.Second, 5*time.Second))
-	fate := w.lives % 3
-	w.lives++
-	if w.isFinal.Load() {
-		fate = 1
-	}
+	time.Sleep(between(rng, time.Second, 3*time.Second))
 	defer time.AfterFunc(patience, func() { _ = p.Process.Kill() }).Stop() // Wait then reports a worker that hangs.
-	switch fate {
-	case 0:
-		err = p.Process.Signal(syscall.SIGSTOP)
-		time.Sleep(between(rng, lockTime, 2*lockTime))
-		err = errors.Join(err, p.Process.Signal(syscall.SIGCONT))
-		time.Sleep(between(rng, 0, time.Second))
-		fallthrough
-	case 1:
-		err = errors.Join(err, p.Process.Signal(syscall.SIGTERM), p.Wait())
-	default:
-		err = p.Process.Kill()
-		_ = p.Wait()
-		if p.ProcessState.Exited() {
-			err = errors.New("it had exited by itself")
+	if ended := w.holdJob(holds); ended != nil {
+		w.lives++
+		choice := w.fates.missing()
+		if len(choice) == 0 {
+			choice = allFates
 		}
+		err = w.strike(rng, choice[w.lives%len(choice)], p, via, ended)
+	}
+	if p.ProcessState == nil {
+		err = errors.Join(err, p.stop())
 	}
 	if err != nil {
 		w.t.Errorf("a worker has ended badly: %v\n%s", err, &p.output)
 	}
 }
 
+func (p *program) stop() error { return errors.Join(p.Process.Signal(syscall.SIGTERM), p.Wait()) }
+
+// holdJob keeps the next handler from getting a verdict, and returns a channel that is closed when that handler ends.
+// It returns nil if no job comes.
+func (w *libraryWorker) holdJob(holds chan<- chan struct{}) <-chan struct{} {
+	if w.isFinal.Load() {
+		return nil
+	}
+	ended := make(chan struct{})
+	select {
+	case holds <- ended:
+		return ended
+	case <-time.After(3 * lockTime):
+		return nil
+	}
+}
+
+// strike counts a fate only if it has had its effect. A broker's fault may end the held job first.
+func (w *libraryWorker) strike(rng *rand.Rand, f fate, p *program, via *witness, ended <-chan struct{}) (err error) {
+	hasStruck := !task.IsClosed(ended)
+	switch f {
+	case isKilled:
+		err = p.Process.Kill()
+		_ = p.Wait()
+		if p.ProcessState.Exited() {
+			err = errors.New("it had exited by itself")
+		}
+	case isStopped:
+		err = p.stop()
+	case isFrozen:
+		err = p.Process.Signal(syscall.SIGSTOP)
+		time.Sleep(between(rng, lockTime, 2*lockTime))
+		hasStruck = !task.IsClosed(ended)
+		err = errors.Join(err, p.Process.Signal(syscall.SIGCONT), awaitHandler(ended))
+		time.Sleep(between(rng, 0, time.Second))
+	case hangs:
+		before := via.timeouts.Load()
+		err = errors.Join(awaitHandler(ended), p.stop()) // A worker sends its results before it exits.
+		hasStruck = via.timeouts.Load() > before
+	}
+	if hasStruck {
+		w.fates.add(f)
+	}
+	return err
+}
+
+// awaitHandler allows for a busy machine, but not for a handler that the library never stops.
+func awaitHandler(ended <-chan struct{}) error {
+	select {
+	case <-ended:
+		return nil
+	case <-time.After(libraryTimeout + ledger.TimeLimitGrace):
+		return errors.New("a handler was not told to stop")
+	}
+}
+
 // handle is the body of a handler. Only its verdict makes a job succeed, whatever the library reports.
-func (w *libraryWorker) handle(rng *rand.Rand, via *witness, conn net.Conn) {
+func (w *libraryWorker) handle(rng *rand.Rand, via *witness, conn net.Conn, holds <-chan chan struct{}) {
 	defer conn.Close()
 	var start jobStart
 	if json.NewDecoder(conn).Decode(&start) != nil {
@@ -237,6 +325,14 @@ func (w *libraryWorker) handle(rng *rand.Rand, via *witness, conn net.Conn) {
 		return
 	}
 	a.Group, a.Door, a.Verdict, a.Reported = w.group.Name, w.name, idoracle.Fails, a.Ended
+	select {
+	case ended := <-holds:
+		defer close(ended)
+		via.add(receipt, a)
+		_, _ = conn.Read(make([]byte, 1)) // It returns when the handler or its process has ended.
+		return
+	default:
+	}
 	work := between(rng, 0, workTimeMax)
 	if !w.isFinal.Load() && chance(rng, 8) {
 		work = between(rng, 0, lockTime*3/2)

@@ -127,11 +127,15 @@ func (r *run) create(rng *rand.Rand, q *queue) error {
 	if q.isJoined {
 		return r.join(rng, q)
 	}
-	return r.call(rng, "/v1/queues", object{
+	settings := object{
 		"name": topic, "group": q.name, "partitions": partitions, "attempts": 3, "backoff": backoff.String(),
 		"lock": lockTime.String(), "unique": q.isUnique, "ordered": r.has(ordering),
 		"fair": r.has(fairness) || r.has(ordering),
-	}, nil)
+	}
+	if r.timeLimit > 0 {
+		settings["timeout"] = r.timeLimit.String()
+	}
+	return r.call(rng, "/v1/queues", settings, nil)
 }
 
 // beginPass gives the queue's further attempts to a new group of the history. None of its workers may be running.

@@ -55,6 +55,10 @@ type site struct {
 	startClients func(producers, workers *crew)
 	// faultsMin is the number of faults before which the load does not end.
 	faultsMin int
+	// lacksEffects, if it is set, reports whether the load must go on for the clients' own faults.
+	lacksEffects func() bool
+	// timeLimit, if it is set, is the timeout of the queues.
+	timeLimit time.Duration
 	// paddingBytes in each record fill segments, so that they are cleaned and tiered.
 	paddingBytes int
 	// skewMax bounds the difference between the clocks of two brokers.
@@ -241,7 +245,7 @@ func (r *run) cause(rng *rand.Rand, fault func(*rand.Rand) string) {
 
 func (r *run) needsLoad(after time.Duration) bool {
 	isIdle := r.acks(idoracle.Put) < putsMin || r.has(reuse) && r.acks(idoracle.Cancel) < cancelsMin
-	isIdle = isIdle || len(r.faults) < r.faultsMin
+	isIdle = isIdle || len(r.faults) < r.faultsMin || r.lacksEffects != nil && r.lacksEffects()
 	return after < loadTime || isIdle && after < loadTimeMax && !r.t.Failed()
 }
 

@@ -26,6 +26,7 @@ type witness struct {
 	isUsed    chan struct{} // closed at the first request
 	use       sync.Once
 	posts     atomic.Int64
+	timeouts  atomic.Int64 // the failures at the time limit that a broker has confirmed
 
 	// run.mu guards these. They have at most an entry for each job that the process has received.
 	handouts    map[jobStart][]handout
@@ -106,6 +107,7 @@ func (w *witness) note(isFailure bool, began idoracle.Time, asked, answer []byte
 	var request struct {
 		Complete, Receipts []string
 		Final              bool
+		Reason             string
 	}
 	var response struct {
 		Jobs    []polledJob
@@ -127,6 +129,9 @@ func (w *witness) note(isFailure bool, began idoracle.Time, asked, answer []byte
 		if ok && w.history.Attempts[at].Verdict == verdict && (r.Result == "done" || r.Result == "repeated") {
 			w.history.Attempts[at].Confirmed = ended
 			delete(w.unconfirmed, settled[i])
+			if strings.HasPrefix(request.Reason, "time limit") {
+				w.timeouts.Add(1)
+			}
 		}
 	}
 	for _, j := range response.Jobs {
