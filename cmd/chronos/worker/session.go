@@ -9,10 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
-	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/groups/ledger"
 )
 
 // ackBytesMax limits the acknowledgements of a request to half of the 1 MiB that a broker accepts.
