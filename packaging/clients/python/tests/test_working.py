@@ -313,6 +313,21 @@ def test_a_stop_returns_the_jobs_of_a_response_under_way(queue: Queue, proxy: Pr
     assert (jobs, len(drained(queue))) == ([], 1)
 
 
+@pytest.mark.parametrize("call", ["{}Client{}", "asyncio.run({}AsyncClient{})"])
+def test_a_signal_that_another_thread_gets_stops_the_worker(
+    queue: Queue, server: Server, call: str
+) -> None:
+    work = call.format("chronosdb.", f"({server.url!r}).queue({queue.name!r}).work(handle)")
+    program = f"""
+import asyncio, signal, chronosdb
+def handle(job):
+    signal.raise_signal(signal.SIGTERM)
+{work}
+"""
+    queue.add(1)
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=WAIT)
+
+
 def test_signals_stop_every_async_worker(queue: Queue, server: Server) -> None:
     async def handle(job: Job) -> None:
         started.append(job)

@@ -14,7 +14,7 @@ from ._handlers import Around, Handle, Handler
 from ._outbox import AsyncTransaction
 from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
 from ._sender import Result
-from ._signals import require_main_thread, stopping_at_signals
+from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
 
 _T = TypeVar("_T")
@@ -167,7 +167,10 @@ class AsyncWorker:
 
     async def wait(self) -> None:
         self._supervisor.is_awaited = True
-        await self._ended.wait()
+        while not self._ended.is_set():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(SIGNAL_CHECK):
+                    await self._ended.wait()
         self._supervisor.result()
 
     async def close(self) -> None:

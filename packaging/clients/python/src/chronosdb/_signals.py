@@ -11,6 +11,10 @@ from typing import Any
 from ._errors import InvalidError
 from ._worker import Supervisor
 
+# Any thread may get a signal, but only the main one runs its handler, and nothing wakes it for
+# that. So it never waits for more than these seconds.
+SIGNAL_CHECK = 0.5
+
 _workers: set[Supervisor] = set()
 _previous: dict[int, Any] = {}  # the application's handlers
 

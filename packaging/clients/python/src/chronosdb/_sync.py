@@ -1,6 +1,7 @@
 """The blocking client. Its calls run in the caller's thread, and need no event loop."""
 
 from collections.abc import Iterable, Sequence
+from concurrent import futures
 from datetime import timedelta
 from typing import Self, Unpack
 
@@ -10,7 +11,7 @@ from ._handlers import Around, Handle, Handler
 from ._outbox import Transaction
 from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
 from ._sender import Result
-from ._signals import require_main_thread, stopping_at_signals
+from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
 
 
@@ -166,7 +167,8 @@ class Worker:
         """Waits for the worker's end, and raises the error that has ended it, if any."""
         if self._supervisor.is_here():
             self._supervisor.is_awaited = True
-            self._supervisor.ended.result()
+            while not self._supervisor.ended.done():
+                futures.wait([self._supervisor.ended], SIGNAL_CHECK)
             self._supervisor.result()
 
     def close(self) -> None:
