@@ -95,7 +95,8 @@ func TestAChainUnderACLs(t *testing.T) {
 	asAdmin(t, "POST", base+"/v1/queues", map[string]any{"name": "Foreign", "partitions": 2}, new(any))
 	c.expect(http.StatusUnauthorized, "POST", "/v1/queues/Foreign/records", next)
 	var page struct{ Schedules []any }
-	if asAdmin(t, "GET", base+"/v1/schedules?topic=Foreign", nil, &page); len(page.Schedules) > 0 {
+	asAdmin(t, "GET", base+"/v1/schedules?topic=Foreign", nil, &page)
+	if len(page.Schedules) > 0 {
 		t.Errorf("the refused successor is pending: %v", page.Schedules)
 	}
 }
