@@ -7,5 +7,5 @@
 // integration/clients, so that the product does not depend on them.
 //
 // TestTidy enforces the project rules on all Go files of the repository. A plain go test runs only
-// the quick tests that TestMain names, and -short=false runs all.
+// the quick tests that TestMain names, and -short=false runs all. DESIGN.md describes all suites.
 package integration

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// This file reads the commands of a page of the manual. CONTRIBUTING.md describes the conventions.
+// This file reads the commands of a page of the manual. DESIGN.md describes the conventions.
 
 // manualStep is one command of a console block, or a whole sh block.
 type manualStep struct {

@@ -5,4 +5,6 @@
 // handler of every job: a worker connects to it, names the job, and waits for a verdict. TestValues
 // passes generated values from each language to each. The tests of the manual's workers and the
 // benchmark also install the libraries with this package.
+//
+// packaging/clients/DESIGN.md has the commands and their options.
 package appclients

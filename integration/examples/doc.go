@@ -2,4 +2,6 @@
 // temporary copy of docs/examples, against a real server, and compares their output with the page.
 // A line "..." of the page stands for any lines. The HTTP workers also run against failing brokers.
 // It also checks the types of the programs, and that the page quotes the current source.
+//
+// The tests need a JDK, Maven, python3-venv and npm.
 package examples

@@ -9,6 +9,6 @@
 // volumes provide. It takes the arguments, the environment, the user and the probes from the pod.
 // A hosts file stands in for DNS, and the clients' dialer for kube-proxy.
 //
-// .ci/kubernetes installs the programs, and prints the directory to add to PATH. The tests that
+// `PATH=$(.ci/kubernetes):$PATH` provides Helm and the programs, with micromamba. The tests that
 // start brokers need Linux and root.
 package kubernetes

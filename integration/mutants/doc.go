@@ -27,6 +27,9 @@
 // Every edit is matched against the unchanged file, and only one may remove a given line. Mutants
 // that change the same line therefore share one edit, which has the switches of all of them.
 //
+// If you change a line that an edit quotes, go test ./integration/mutants names the entry. Update
+// it, and run make mutants ARGS='-only NAME -v'.
+//
 // # A run
 //
 // All edits are applied to temporary copies, which go build -overlay compiles in place of the

@@ -19,4 +19,10 @@
 // too exceeds a limit, the trial has no verdict, and more follow. A scenario passes only if most of
 // its trials keep the limits as measured, and fails at the third without a verdict. So a server
 // that only sometimes saturates the machine may pass: read the lines that say "no verdict".
+//
+// All scenarios take 15 minutes, and need an idle machine, because the limits are milliseconds. The
+// column "stall" has the longest wait for a processor and a sync outside the server, and "others"
+// the cores that other programs or a virtual machine's host took. -list describes the scenarios,
+// and -run selects some. -run partitions instead times the operations on 20,000 partitions with
+// schedules, with 4,096 file descriptors.
 package main

@@ -9,4 +9,6 @@
 //
 // A cancellation must not race with its due time on a busy machine. The reminders that the trial
 // may cancel are therefore due in a day, and at its end the trial delivers all that are pending.
+//
+// `.ci/test pipelines -v` runs the tests and prints their steps.
 package pipelines

@@ -10,4 +10,10 @@
 //
 // The tests need Python 3 with pip, a JDK and Maven for Java, and Node.js for the day. They
 // download the client libraries.
+//
+// The day takes Java and franz-go workers through deployments, rolling restarts, drains, added
+// partitions and scaling to zero. It prints how many jobs ran twice, by cause. The quick starts'
+// HTTP workers run jobs of 90 s meanwhile, and none of those may run twice.
+//
+//	go test ./integration/shareclients -v -run ADay -shareclients.all -shareclients.day 5m
 package shareclients
