@@ -31,7 +31,7 @@ func (n *node) tendFor(d time.Duration) {
 	}
 }
 
-// wantOnDisk checks which of the texts any file has. The index erases IDs at its own pace.
+// wantOnDisk checks which of the texts any file has. TestFinishedIDsLeaveTheIndex covers IDs in the index.
 func (n *node) wantOnDisk(texts []string, want ...string) {
 	n.t.Helper()
 	n.noError(n.eraser.erase(n.t.Context()))
@@ -56,6 +56,21 @@ func (n *node) finishSecrets() {
 	n.sendAcked(0, "", "chronos-schedule-cancel=cancelled-id")
 	_, err := n.part().DeleteRecords(n.t.Context(), partition.BeforeHighWatermark)
 	n.noError(err)
+}
+
+func TestFinishedIDsLeaveTheIndex(t *testing.T) {
+	n := startNode(t)
+	n.finishSecrets()
+	n.tendFor(9 * day)
+	for range eraseAllEvery {
+		n.noError(n.eraser.erase(t.Context()))
+	}
+	n.restart() // This waits until Pebble has removed its obsolete files.
+	for _, id := range []string{"delivered-id", "cancelled-id"} {
+		if files := filesWith(n.fs, "/data", id); len(files) > 0 {
+			t.Errorf("%s is still in %q", id, files)
+		}
+	}
 }
 
 func TestFinishedRecordsLeaveAnIdleStagingLog(t *testing.T) {

@@ -18,14 +18,18 @@ import (
 // size of the commit journal.
 const eraseInterval = time.Hour
 
+// eraseAllEvery is the number of runs from one erasure of all finished IDs to the next.
+const eraseAllEvery = 24
+
 // eraser removes the copies of deleted data that would otherwise stay until new data replaces them:
-// records in the commit journal, and the IDs of deleted topics in the index. It keeps no state on
-// disk, so it first runs soon after each start.
+// records in the commit journal, and IDs in the index. It keeps no state on disk, so it first runs
+// soon after each start.
 type eraser struct {
 	m       *Manager
 	tasks   *task.Group
 	problem atomic.Pointer[error]
 	deleted []*metadata.Topic // the topics that were not purged yet at the previous run
+	runs    int               // those that have erased in the index
 }
 
 func startEraser(m *Manager) *eraser {
@@ -47,7 +51,12 @@ func (e *eraser) erase(ctx context.Context) error {
 	m, image := e.m, e.m.store.Image()
 	err := errors.Join(m.forgetDeadLogs(), m.committer.EraseJournal())
 	if m.reserve.Level() == space.Ample { // A compaction needs space, and health asks for it.
-		err = errors.Join(err, m.index.EraseOthers(ctx, usedNumbers(image)))
+		// The first run leaves the larger erasure to the second, because a start has enough to do.
+		indexErr := m.index.Erase(ctx, usedNumbers(image), e.runs%eraseAllEvery == 1)
+		if indexErr == nil {
+			e.runs++
+		}
+		err = errors.Join(err, indexErr)
 	}
 	problem := err // Erasing again does not help against the next one.
 	stays := func(t *metadata.Topic) bool { return image.IsDeleted(t.ID) }

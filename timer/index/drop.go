@@ -1,11 +1,6 @@
 package index
 
-import (
-	"context"
-	"fmt"
-
-	"github.com/cockroachdb/pebble/v2"
-)
+import "github.com/cockroachdb/pebble/v2"
 
 // Drop deletes all data of the partition except its auxiliary keyspaces.
 func (ix *Pebble) Drop(p PartitionNumber) error {
@@ -27,6 +22,7 @@ func (ix *Pebble) Purge(p PartitionNumber) error {
 	}
 	ix.filters.drop(p)
 	ix.summaries.remove(p)
+	defer ix.purges.Add(1)
 	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux, spaceSummary,
 		spaceHistory, spaceRows, spaceHolds, spaceJobs)
 }
@@ -69,23 +65,4 @@ func (ix *Pebble) drop(p PartitionNumber, spaces ...byte) error {
 		}
 	}
 	return ix.handleError("drop", commit(ix, b))
-}
-
-// EraseOthers rewrites the files that may still have the IDs of purged partitions. Those have the
-// numbers between the given ones, which ascend. It removes no key that Purge has not deleted.
-func (ix *Pebble) EraseOthers(ctx context.Context, used []PartitionNumber) error {
-	from := PartitionNumber(1)
-	for _, to := range used {
-		for _, space := range []byte{spaceIDs, spaceAux, spaceHistory, spaceRows, spaceHolds, spaceJobs} {
-			err := ix.check()
-			if err == nil && from < to {
-				err = dbOf(ix).Compact(ctx, spaceKey(space, from), spaceKey(space, to), false)
-			}
-			if err != nil {
-				return fmt.Errorf("erase the IDs of deleted topics: %w", err)
-			}
-		}
-		from = to + 1
-	}
-	return nil
 }
