@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/go-jose/go-jose/v4"
@@ -17,7 +16,7 @@ import (
 const discoveryPath = "/.well-known/openid-configuration"
 
 // fetchKeys returns the issuer's current keys within fetchTimeout.
-func (o *OAuth) fetchKeys(ctx context.Context) (_ []jose.JSONWebKey, err error) {
+func (o *OAuth) fetchKeys(ctx context.Context) (none parsedKeys, err error) {
 	if o.Keys != nil {
 		return o.keysOfFile()
 	}
@@ -26,28 +25,28 @@ func (o *OAuth) fetchKeys(ctx context.Context) (_ []jose.JSONWebKey, err error) 
 	from := o.JWKSURL
 	if from == "" {
 		if from, err = o.discover(ctx); err != nil {
-			return nil, fmt.Errorf("the discovery of its key URL has failed: %w", err)
+			return none, fmt.Errorf("the discovery of its key URL has failed: %w", err)
 		}
 	}
 	text, err := o.get(ctx, from)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	return parseKeys(text)
 }
 
-func (o *OAuth) keysOfFile() (keys []jose.JSONWebKey, err error) {
+func (o *OAuth) keysOfFile() (set parsedKeys, err error) {
 	text, err := o.Keys()
 	if err == nil {
-		keys, err = parseKeys(text)
+		set, err = parseKeys(text)
 	}
-	if err == nil && len(keys) == 0 {
-		err = errors.New("it has no public signing key")
+	if err == nil && len(set.keys) == 0 {
+		err = errors.New("it has no public signing key" + set.skipped)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the file of %s cannot be used: %w", o.setting("jwks-url"), err)
+		return set, fmt.Errorf("the file of %s cannot be used: %w", o.setting("jwks-url"), err)
 	}
-	return keys, nil
+	return set, nil
 }
 
 // discover returns the key URL in the issuer's discovery document.
@@ -111,26 +110,55 @@ func (o *OAuth) get(ctx context.Context, url string) ([]byte, error) {
 	return text, err
 }
 
-// base64Padding matches a number of a key that is padded. RFC 7518 forbids it, but issuers do it.
-var base64Padding = regexp.MustCompile(`("[nexy]"\s*:\s*"[\w-]+)=+"`)
+// skippedBytesMax bounds the reasons that are kept for one key set.
+const skippedBytesMax = 1 << 10
 
-// parseKeys returns the public signing keys of a key set, and skips all other keys (RFC 7517).
-func parseKeys(text []byte) (keys []jose.JSONWebKey, _ error) {
+// parsedKeys has the public signing keys of a key set.
+type parsedKeys struct {
+	keys    []jose.JSONWebKey
+	skipped string // for each signing key that cannot be used, "; " and the reason
+}
+
+// parseKeys reads a key set. As RFC 7517 asks, a key that cannot be used does not fail the others.
+func parseKeys(text []byte) (parsed parsedKeys, _ error) {
 	var set struct {
-		Keys []json.RawMessage `json:"keys"`
+		Keys []any `json:"keys"`
 	}
 	if err := json.NewDecoder(bytes.NewReader(text)).Decode(&set); err != nil {
-		return nil, fmt.Errorf("the content is not a JSON Web Key Set: %w", err)
+		return parsed, fmt.Errorf("the content is not a JSON Web Key Set: %w", err)
 	}
 	if set.Keys == nil {
-		return nil, errors.New(`the content has no field "keys"; give the issuer's jwks_uri`)
+		return parsed, errors.New(`the content has no field "keys"; give the issuer's jwks_uri`)
 	}
-	for _, text := range set.Keys {
-		var key jose.JSONWebKey
-		text = base64Padding.ReplaceAll(text, []byte(`${1}"`))
-		if key.UnmarshalJSON(text) == nil && key.IsPublic() && (key.Use == "" || key.Use == "sig") {
-			keys = append(keys, key)
+	for _, item := range set.Keys {
+		fields, _ := item.(map[string]any)
+		if use, _ := fields["use"].(string); use != "" && use != "sig" {
+			continue
+		}
+		if key, err := parseKey(fields); err == nil {
+			parsed.keys = append(parsed.keys, key)
+		} else if len(parsed.skipped) < skippedBytesMax {
+			parsed.skipped += fmt.Sprintf("; key %.100q: %.200s", key.KeyID, err)
 		}
 	}
-	return keys, nil
+	return parsed, nil
+}
+
+// parseKey gives go-jose only the key itself. It would also check the certificates and thumbprints,
+// which verify no token, and which issuers get wrong. The result has its ID even after an error.
+func parseKey(fields map[string]any) (key jose.JSONWebKey, err error) {
+	used := map[string]string{}
+	for _, name := range []string{"kty", "crv", "n", "e", "x", "y"} {
+		if value, ok := fields[name].(string); ok {
+			used[name] = strings.TrimRight(value, "=") // RFC 7518 forbids padding, but issuers add it.
+		}
+	}
+	text, _ := json.Marshal(used) // Strings cannot fail.
+	if fields["d"] != nil || fields["k"] != nil {
+		err = errors.New("it is secret; publish only a public key")
+	} else {
+		err = key.UnmarshalJSON(text)
+	}
+	key.KeyID, _ = fields["kid"].(string)
+	return key, err
 }

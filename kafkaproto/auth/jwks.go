@@ -37,7 +37,7 @@ type keySet struct {
 // fetchedKeys is immutable. The keys survive a failed fetch, so that an outage of the issuer does
 // not lock out clients with valid tokens.
 type fetchedKeys struct {
-	keys []jose.JSONWebKey
+	parsedKeys
 	// The other fields describe the last fetch.
 	number  int64
 	endedAt time.Duration
@@ -101,16 +101,20 @@ func (s *keySet) fetchAfter(ctx, fetchCtx context.Context, number int64) {
 		return
 	}
 	next.number = s.started.Add(1)
-	keys, err := s.issuer.fetchKeys(fetchCtx)
-	if err == nil && len(keys) == 0 {
+	set, err := s.issuer.fetchKeys(fetchCtx)
+	if err == nil && len(set.keys) == 0 {
 		// The old keys do not stay, because the issuer may have revoked them.
-		next.keys, err = nil, errors.New("the key set has no usable signing key")
+		next.keys, err = nil, errors.New("the key set has no usable signing key"+set.skipped)
 	}
 	if err != nil {
 		err = fmt.Errorf("issuer %s: %w", s.issuer.Issuer, err)
 	}
 	if err == nil {
-		next.keys = keys
+		if set.skipped != "" && set.skipped != next.skipped {
+			s.o.Logger.Warn("a token issuer has keys that cannot be used",
+				zap.String("issuer", s.issuer.Issuer), zap.String("keys", set.skipped[len("; "):]))
+		}
+		next.parsedKeys = set
 	} else if next.err == nil && fetchCtx.Err() == nil {
 		s.o.Logger.Warn("the keys of a token issuer cannot be fetched; only tokens that are signed "+
 			"with a cached key are accepted", zap.Int("cached_keys", len(next.keys)), zap.Error(err))

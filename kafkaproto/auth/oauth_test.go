@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth/authtest"
@@ -223,6 +225,32 @@ func TestFailuresDoNotDelayAValidToken(t *testing.T) {
 		if took := f.clock.Now().Sub(before); took != 0 || (f.Stats().Throttled > 0) != c.throttles {
 			t.Errorf("after failures with %.7s, a valid token takes %v; %+v", c.token, took, f.Stats())
 		}
+	}
+}
+
+func TestOnlyTheKeyItselfMustBeValid(t *testing.T) {
+	issuer := authtest.NewIssuer(t)
+	keys, err := keysOf(issuer)
+	o := &auth.OAuth{Issuer: issuer.URL, Audience: "a", Keys: func() ([]byte, error) {
+		return []byte(strings.NewReplacer(
+			`"keys":[`, `"keys":[7,{"use":"enc","kid":"other"},{"kty":"RSA","kid":"old"},`,
+			`"kty"`, `"x5c":["AAAA"],"x5t":"short","x5t#S256":1,"x5u":":","kty"`,
+		).Replace(string(keys))), err
+	}}
+	core, logs := observer.New(zap.WarnLevel)
+	f := newFixture(t, auth.Options{OAuth: o, Logger: zap.New(core)})
+	f.wantLogin(f.sign(issuer, `"aud":"a","sub":"u"`), "User:u[]")
+	issuer.Rotate()
+	keys, err = keysOf(issuer)
+	f.wantLogin(f.sign(issuer, `"aud":"a","sub":"v"`), "User:v[]")
+	lines := logs.FilterFieldKey("keys").All()
+	if len(lines) != 1 || !regexp.MustCompile(`key "old": .*missing n/e[^;]*$`).MatchString(lines[0].Context[1].String) {
+		t.Errorf("the log has %v, want one line with the unusable keys", lines)
+	}
+
+	o.Keys = func() ([]byte, error) { return []byte(`{"keys":[{"kty":"oct","kid":"mac","k":"AAAA"}]}`), nil }
+	if err := o.Validate(); err == nil || !strings.Contains(err.Error(), `key "mac": it is secret`) {
+		t.Errorf("a secret key gives %v", err)
 	}
 }
 
