@@ -5,8 +5,10 @@ import (
 	"math"
 	"os"
 	"path"
+	"regexp"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -74,7 +76,7 @@ func goMemoryLimit() int64 {
 }
 
 // containerMemory returns the lowest memory limit of the process's cgroup and its ancestors, or 0
-// if there is none. The kernel kills the process above this limit.
+// if there is none. The kernel throttles or kills the process above this limit.
 func containerMemory() int64 { return cgroupMemory(os.DirFS("/")) }
 
 // machineMemory returns the machine's memory, or 0 if it is unknown.
@@ -92,6 +94,10 @@ func machineMemory(root fs.FS) int64 {
 // noCgroupLimit is above every real limit. Cgroup v1 represents "unlimited" as a number near 2^63.
 const noCgroupLimit = 1 << 60
 
+// cgroupLimit matches a limit other than "max". In cgroup v1, memory.stat has the limit of the
+// ancestors that a container cannot see.
+var cgroupLimit = regexp.MustCompile(`(?m)^(?:hierarchical_memory_limit )?(\d+)$`)
+
 // cgroupMemory reads the memory limit of cgroup v1 or v2. Inside a container, the cgroup path may
 // be the host's and not exist. The limit is then found at the root of the hierarchy.
 func cgroupMemory(root fs.FS) int64 {
@@ -105,20 +111,19 @@ func cgroupMemory(root fs.FS) int64 {
 		if len(fields) < 3 {
 			continue
 		}
-		top, file := "", ""
-		switch fields[1] {
-		case "":
-			top, file = "sys/fs/cgroup", "memory.max"
-		case "memory":
-			top, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
-		default:
+		top, files := "sys/fs/cgroup", []string{"memory.max", "memory.high"}
+		if slices.Contains(strings.Split(fields[1], ","), "memory") {
+			top, files = "sys/fs/cgroup/memory", []string{"memory.limit_in_bytes", "memory.stat"}
+		} else if fields[1] != "" {
 			continue
 		}
 		for group := path.Clean("/" + fields[2]); ; group = path.Dir(group) {
-			text, err := fs.ReadFile(root, path.Join(top, group, file))
-			limit, notNumber := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-			if err == nil && notNumber == nil { // "max" means unlimited
-				least = min(least, limit)
+			for _, file := range files {
+				text, _ := fs.ReadFile(root, path.Join(top, group, file))
+				if match := cgroupLimit.FindSubmatch(text); match != nil {
+					limit, _ := strconv.ParseInt(string(match[1]), 10, 64) // An overflow gives the maximum.
+					least = min(least, limit)
+				}
 			}
 			if group == "/" {
 				break

@@ -26,6 +26,16 @@ func TestCgroupMemory(t *testing.T) {
 		"version 1": {old, map[string]string{
 			"sys/fs/cgroup/memory/memory.limit_in_bytes": "2000000\n", // the host's path is not there
 		}, 2_000_000},
+		"throttled below its maximum": {inContainer, map[string]string{
+			"sys/fs/cgroup/memory.max": "2000000\n", "sys/fs/cgroup/memory.high": "1000000\n",
+		}, 1_000_000},
+		"throttled by its slice": {host, map[string]string{
+			"sys/fs/cgroup/kubepods/pod1/c2/memory.high": "max\n", "sys/fs/cgroup/kubepods/memory.high": "1000000\n",
+		}, 1_000_000},
+		"version 1 with a hidden parent": {"4:cpu,memory:/pod1/c2\n", map[string]string{
+			"sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n",
+			"sys/fs/cgroup/memory/memory.stat":           "rss 7\nhierarchical_memory_limit 3000000\ntotal_rss 7\n",
+		}, 3_000_000},
 		"version 1 without": {old, map[string]string{
 			"sys/fs/cgroup/memory/docker/c2/memory.limit_in_bytes": "9223372036854771712\n",
 		}, 0},
