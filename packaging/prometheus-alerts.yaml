@@ -9,15 +9,18 @@ groups:
       - record: instance:chronosdb_up
         expr: up{job=~"chronosdb.*"} or (up and on (job) last_over_time(chronos_partitions[1d]))
 
+      # A target that has left service discovery, such as a deleted pod, has no "up" at all.
       - alert: ChronosDBDown
-        expr: max by (job) (instance:chronosdb_up) == 0
+        expr: |
+          max by (job) (instance:chronosdb_up) == 0
+          or (0 * max by (job) (last_over_time(instance:chronosdb_up[1d])) unless on (job) up)
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: No server of {{ $labels.job }} responds to Prometheus.
           remedy: >-
             Start the servers, and read their logs. If they are running, check the network and the
-            scraper's credentials.
+            scraper's credentials. If you have removed or renamed the job, silence this alert for a day.
 
       - alert: ChronosDBBrokerDown
         expr: instance:chronosdb_up == 0 and on (job) instance:chronosdb_up == 1

@@ -32,6 +32,20 @@ tests:
         exp_samples:
           - {value: 1, labels: '{alertname="ChronosDBDown", severity="critical", job="chronosdb"}'}
 
+  - name: ChronosDBDown fires for a cluster whose targets are gone, but not for a removed broker
+    interval: 1m
+    input_series:
+      - {series: 'up{job="chronosdb-a", instance="1"}', values: 1 1 stale}
+      - {series: 'up{job="chronosdb-b", instance="1"}', values: 1 1 stale}
+      - {series: 'up{job="chronosdb-b", instance="2"}', values: 1x70}
+      - {series: 'chronos_partitions{job="chronosdb-b", instance="2"}', values: 5x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
+      - expr: *firing
+        eval_time: 60m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDown", severity="critical", job="chronosdb-a"}'}
+
   - name: ChronosDBDown is quiet for a restart and for other jobs
     interval: 1m
     input_series:
