@@ -182,6 +182,11 @@ func (g *group) joinConsumers(fx *effects, c *joinCall) bool {
 		c.reject(fx, "", ErrInconsistentGroupProtocol)
 		return true
 	}
+	if g.env.o.NoUpgrade && g.env.o.NoDowngrade {
+		c.reject(fx, c.MemberID, fmt.Errorf("--group-consumer-migration-policy keeps classic members "+
+			"out of group %s; use group.protocol=consumer: %w", g.id, ErrInconsistentGroupProtocol))
+		return true
+	}
 	if g.consumers.downgrading {
 		// A join would restart the downgrade, so every joining member would rewrite the whole group.
 		c.reject(fx, c.MemberID, ErrCoordinatorNotAvailable)

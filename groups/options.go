@@ -108,7 +108,8 @@ type Options struct {
 	// Kafka's defaults apply.
 	ShareOf func(groupID string) share.Options
 	// NoUpgrade keeps classic groups with members from becoming consumer groups, NoDowngrade consumer
-	// groups with members from becoming classic ones (ConsumerGroupMigrationPolicy).
+	// groups with members from becoming classic ones (ConsumerGroupMigrationPolicy). With both, no
+	// classic member joins a consumer group that has members.
 	NoUpgrade, NoDowngrade bool
 }
 

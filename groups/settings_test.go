@@ -48,6 +48,12 @@ func TestMigrationCanBeForbidden(t *testing.T) {
 		wantErr(t, a.beat(), nil)
 		w.wantListed("g", "Stable", "classic")
 	})
+	withHarness(t, func(o *Options) { withTopics(o); o.NoUpgrade, o.NoDowngrade = true, true }, func(w *harness) {
+		w.consuming("g", "old")
+		a := &cooperative{w: w}
+		wantErr(t, w.join(a.request()).Get().Err, ErrInconsistentGroupProtocol)
+		w.wantListed("g", "Stable", "consumer")
+	})
 	withHarness(t, func(o *Options) { withTopics(o); o.NoDowngrade = true }, func(w *harness) {
 		w.consuming("g", "old")
 		a := &cooperative{w: w}

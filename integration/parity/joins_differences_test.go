@@ -14,7 +14,7 @@ var joinDifferences = []difference{
 	}},
 	{"JoinGroup with a member ID that a consumer group does not know", []rewrite{
 		{
-			"joining a (consumer|static consumer|mixed) group.*", "classic-removed/.*",
+			"joining a (consumer|static consumer|mixed) group.*", "classic-removed/(default|upgrade|downgrade|full)",
 			"^[^,]+(, consumer(; founder ok)?).*", "!UNKNOWN_MEMBER_ID$1",
 		},
 	}},
@@ -32,24 +32,6 @@ var joinDifferences = []difference{
 		{
 			"joining a classic group with sticky user data", "consumer(-static|-range)?/(default|upgrade)",
 			"^!GROUP_ID_NOT_FOUND.*", "ok, consumer; founder !REBALANCE_IN_PROGRESS; then consumer",
-		},
-	}},
-	{"a classic newcomer in a consumer group, with the migration policy `disabled`", []rewrite{
-		{
-			"joining a static consumer group", "classic-static/disabled",
-			"^!INCONSISTENT.*", "ok, consumer; founder !FENCED_INSTANCE_ID",
-		},
-		{
-			"joining a (static )?consumer group", "classic(-static|-custom|-streams|-sticky)?/disabled",
-			"^!INCONSISTENT.*", "ok, consumer; founder ok; then consumer",
-		},
-		{
-			"joining a consumer group whose member restarts", "classic(-static|-custom|-streams|-sticky)?/disabled",
-			"^!INCONSISTENT.*", "ok, consumer",
-		},
-		{
-			"joining a mixed group", "classic(-static)?/disabled",
-			"^!INCONSISTENT.*", "ok, consumer; founder ok; then consumer",
 		},
 	}},
 	{"a restarted static member of a full classic group", []rewrite{
