@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/monitor"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/signals"
 	"github.com/chronosdb/chronosdb/cmd/chronos/outbox"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -67,6 +68,7 @@ func (o *outboxCommand) run(cmd *cobra.Command, args []string) error {
 	case o.Address() == "": // The settings are invalid, and a request says why.
 		return o.Client().Call(cmd.Context(), http.MethodGet, "/v1/clock", nil, nil)
 	}
+	signals.Unattended()
 	log, err := newLog("info", "auto")
 	if err != nil {
 		return err

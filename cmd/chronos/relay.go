@@ -2,11 +2,8 @@ package main
 
 import (
 	"cmp"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -15,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/monitor"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/signals"
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch/timetext"
@@ -203,7 +201,8 @@ func parseRoutes(args []string, o *relay.Options) (routes []relay.Route, _ error
 }
 
 func runRelay(cmd *cobra.Command, r *relay.Relay, httpAddr string, logger *zap.Logger) error {
-	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
+	signals.Unattended()
+	ctx, stop := signals.Context(cmd.Context())
 	defer stop()
 	return monitor.Serve(httpAddr, r.Handler(), logger, func() error { return r.Run(ctx) })
 }

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/healthcheck"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/signals"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/logqueue"
@@ -52,6 +51,7 @@ func newServe() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			signals.Unattended()
 			cmd.SetErr(log.queue)
 			defer log.queue.Flush()
 			banner := logqueue.NewPlain(cmd.OutOrStdout()) // It often has the same reader as the log.
@@ -59,7 +59,7 @@ func newServe() *cobra.Command {
 			for _, override := range c.Overrides() {
 				log.logger.Warn("a setting has no effect: " + override)
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
+			ctx, stop := signals.Context(cmd.Context())
 			defer stop()
 			// Restore default handling after the first signal, so that a second one ends the process.
 			context.AfterFunc(ctx, stop)

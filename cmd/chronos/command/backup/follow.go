@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup/standby"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/signals"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/backup/restore"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
@@ -52,6 +53,7 @@ func (r *restoration) checkFollowFlags(flags *pflag.FlagSet) error {
 
 // follow runs until a signal, which is its normal end, or until a server starts on the directory.
 func (r *restoration) follow(cmd *cobra.Command, s objectstore.Store, m *meter) error {
+	signals.Unattended()
 	ctx, stop := context.WithCancelCause(cmd.Context())
 	defer stop(nil)
 	monitor := standby.NewMonitor(r.clock, r.lagMax)

@@ -6,9 +6,7 @@ import (
 	"io"
 	"math"
 	"os"
-	"os/signal"
 	"runtime"
-	"syscall"
 	"time"
 
 	"github.com/schollz/progressbar/v3"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/signals"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -54,7 +53,7 @@ func newLogVerify() *cobra.Command {
 			if parallel < 1 || parallel > inspect.VerifyParallelMax {
 				return usage.Errorf("--parallel is %d; want 1 to %d", parallel, inspect.VerifyParallelMax)
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
+			ctx, stop := signals.Context(cmd.Context())
 			defer stop()
 			fsys := vfs.OS()
 			WarnIfInUse(fsys, dataDir, cmd.ErrOrStderr())

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/signals"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/logqueue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
@@ -179,32 +178,22 @@ func (s *shareCommand) runWorker(
 		return err
 	}
 	defer client.Close()
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
-	if !signal.Ignored(syscall.SIGHUP) { // Under nohup, SIGHUP stays ignored.
-		signal.Notify(signals, syscall.SIGHUP)
-	}
-	defer signal.Stop(signals)
-	// Ctrl-C also ends a program that reads the worker's output, such as tee, while the worker still
-	// has a job to acknowledge. Catch SIGPIPE instead of ignoring it, because jobs would inherit an
-	// ignored signal.
-	pipes := make(chan os.Signal, 1)
-	signal.Notify(pipes, syscall.SIGPIPE)
-	defer signal.Stop(pipes)
+	requests, stop := signals.ForWorker()
+	defer stop()
 	// The main loop logs, and must renew locks and take signals even if nothing reads the log.
 	log := logqueue.NewPlain(cmd.ErrOrStderr())
 	cmd.SetErr(log)
 	defer log.Flush()
 	group := names[0]
 	if cmd.Parent().Name() == "queue" {
-		if mayJoin, err := s.awaitQueue(cmd, group, names[1], signals); !mayJoin {
+		if mayJoin, err := s.awaitQueue(cmd, group, names[1], requests); !mayJoin {
 			return s.workerError(group, err)
 		}
 	}
 	return s.workerError(group, worker.Run(cmd.Context(), worker.Options{
 		Client: client, Clock: s.Clock, Group: group, Topics: names[1:], Handler: handler,
 		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,
-		Signals: signals, Log: log, StopsCancelled: f.stopsCancelled,
+		Signals: requests, Log: log, StopsCancelled: f.stopsCancelled,
 		FollowsQueue: !cmd.Flags().Changed("timeout"), PutOffFor: f.putOffFor,
 		DeliveryLimit: func(ctx context.Context) int { return deliveryLimit(ctx, client, group) },
 	}))

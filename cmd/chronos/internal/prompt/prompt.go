@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"golang.org/x/term"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/signals"
 )
 
 var errNoTerminal = errors.New("there is no terminal to ask for the password")
@@ -44,7 +44,7 @@ func Password(question string) (string, error) {
 		return "", errNoTerminal
 	}
 	// An uncaught signal would end the process while the terminal's echo is off.
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	ctx, stop := signals.Context(context.Background())
 	defer stop()
 	fmt.Fprintf(tty, "%s: ", question)
 	password, err := await(ctx, func() ([]byte, error) { return term.ReadPassword(fd) })

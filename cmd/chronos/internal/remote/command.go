@@ -1,16 +1,13 @@
 package remote
 
 import (
-	"os"
-	"os/signal"
-	"syscall"
-
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/signals"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -32,7 +29,7 @@ func New(c clock.Clock) Command {
 func (c *Command) NewCommand(cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
+		ctx, stop := signals.Context(cmd.Context())
 		defer stop()
 		cmd.SetContext(ctx)
 		c.addresses.notices = cmd.ErrOrStderr()
