@@ -29,14 +29,15 @@ func TestAddressingStyles(t *testing.T) {
 		{"auto", "cos.example.myqcloud.com", "bucket.cos.example.myqcloud.com/"},
 		{"path", "obs.example.myhuaweicloud.com", "obs.example.myhuaweicloud.com/bucket/"},
 	} {
-		s, err := loadSettings(Options{Endpoint: c.endpoint, Addressing: c.style, FS: vfs.OS()})
+		s, err := loadSettings(t.Context(), Options{Endpoint: c.endpoint, Addressing: c.style, FS: vfs.OS()})
 		must(t, err)
 		b, r := &bucket{clock: clock.Real(), name: "bucket", endpoint: s.endpoint, region: s.region, lookup: s.lookup}, &recorder{}
-		must(t, b.connect(t.Context(), credentials.NewStaticV4("key", "hidden", ""), r))
+		b.keys = credentials.NewStaticV4("key", "hidden", "")
+		must(t, b.connect(t.Context(), r))
 		if r.target != c.want {
 			t.Errorf("%+v: the request goes to %s", c, r.target)
 		}
 	}
-	_, err := loadSettings(Options{Endpoint: "http://127.0.0.1:9000", Addressing: "virtual", FS: vfs.OS()})
+	_, err := loadSettings(t.Context(), Options{Endpoint: "http://127.0.0.1:9000", Addressing: "virtual", FS: vfs.OS()})
 	wantError(t, err, "--s3-addressing path")
 }

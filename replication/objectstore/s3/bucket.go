@@ -35,7 +35,7 @@ type Options struct {
 	Addressing string
 	// Encryption is empty or one of Encryptions, and KMSKey the optional key of those with KMS.
 	Encryption, KMSKey string
-	// FS has the AWS profile and the CA bundle.
+	// FS must be the system's, because Amazon's SDK also reads the profile and the CA bundle.
 	FS vfs.FS
 	// Clock times the retries and the stalled requests.
 	Clock clock.Clock
@@ -61,6 +61,7 @@ func (o Options) Check() error {
 // bucket implements objectstore.Store. Only isUnconditional changes after Open.
 type bucket struct {
 	client     *minio.Core
+	keys       *credentials.Credentials
 	clock      clock.Clock
 	endpoint   *url.URL
 	region     string
@@ -86,7 +87,7 @@ func Open(ctx context.Context, o Options) (objectstore.Store, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
-	s, err := loadSettings(o)
+	s, err := loadSettings(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -94,22 +95,18 @@ func Open(ctx context.Context, o Options) (objectstore.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	source, err := chooseSource(s, o)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", objectstore.ErrDenied, err)
+	ring, transport := &keyring{options: o}, watchdog{newTransport(s.roots), o.Clock}
+	b.keys = credentials.New(ring)
+	if _, err := b.keys.GetWithContext(&credentials.CredContext{Context: ctx}); err != nil {
+		return nil, cmp.Or(ctx.Err(), err)
 	}
-	transport := watchdog{newTransport(s.roots), o.Clock}
-	keys, err := source.load(ctx, transport)
-	if err != nil {
-		return nil, err
-	}
-	b.endpoint, b.region, b.source = s.endpoint, s.region, source.name
+	b.endpoint, b.region, b.source = s.endpoint, s.region, ring.source
 	b.lookup = s.lookup
-	err = b.connect(ctx, keys, transport)
+	err = b.connect(ctx, transport)
 	if r := responseOf(err); o.Region == "" && b.isWrongRegion(r) {
 		// The refusal names the region, so s3:GetBucketLocation is not needed.
 		b.region = r.Region
-		err = b.connect(ctx, keys, transport)
+		err = b.connect(ctx, transport)
 	}
 	if err != nil {
 		return nil, b.fail(ctx, opList, "", err)
@@ -118,11 +115,9 @@ func Open(ctx context.Context, o Options) (objectstore.Store, error) {
 }
 
 // connect creates the client for b.region, and lists one object with it.
-func (b *bucket) connect(
-	ctx context.Context, keys *credentials.Credentials, transport http.RoundTripper,
-) (err error) {
+func (b *bucket) connect(ctx context.Context, transport http.RoundTripper) (err error) {
 	b.client, err = minio.NewCore(b.endpoint.Host, &minio.Options{
-		Creds: keys, Secure: b.endpoint.Scheme == "https", Transport: transport, Region: b.region,
+		Creds: b.keys, Secure: b.endpoint.Scheme == "https", Transport: transport, Region: b.region,
 		BucketLookup: b.lookup, MaxRetries: 1,
 	})
 	if err != nil {
@@ -165,12 +160,11 @@ func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[objectstore.
 func (b *bucket) list(
 	ctx context.Context, prefix string, yield func(objectstore.Object, error) bool,
 ) error {
-	var after string
-	for failures := 1; ; failures++ {
-		var err error
+	after, failures := "", 1
+	rest := func() error {
 		for info := range b.listAfter(ctx, b.prefix+prefix, after, 0) {
-			if err = info.Err; err != nil {
-				break
+			if info.Err != nil {
+				return info.Err
 			}
 			after, failures = info.Key, 1
 			key := strings.TrimPrefix(info.Key, b.prefix)
@@ -181,10 +175,11 @@ func (b *bucket) list(
 				return nil
 			}
 		}
-		if err == nil {
-			return ctx.Err()
-		}
-		if failures == attemptsMax || !isTransient(err) {
+		return ctx.Err()
+	}
+	for ; ; failures++ {
+		err := b.renewing(rest)
+		if err == nil || ctx.Err() != nil || failures == attemptsMax || !isTransient(err) {
 			return err
 		}
 		b.pause(ctx, failures)

@@ -51,7 +51,8 @@ func TestTransientFailuresAreRetried(t *testing.T) {
 	}
 	failures := []http.HandlerFunc{
 		refuse(500, "InternalError"), refuse(503, "SlowDown"), refuse(400, "RequestTimeout"), refuse(400, "BadDigest"),
-		reply(502, "<html>Bad Gateway"), reply(429, ""), hangUp,
+		reply(502, "<html>Bad Gateway"), reply(429, ""), hangUp, refuse(307, "TemporaryRedirect"),
+		refuse(400, "KMS.ThrottlingException"),
 	}
 	m.play(failures...)
 	must(t, s.Put(t.Context(), "a", []byte("data")))
@@ -73,6 +74,24 @@ func TestTransientFailuresAreRetried(t *testing.T) {
 	}
 }
 
+func TestFailuresWithStatus200(t *testing.T) {
+	m, s := openMock(t)
+	failures := []http.HandlerFunc{refuse(200, "InternalError"), reply(200, "<!DOCTYPE html><html>Sign in</html>")}
+	m.play(failures...)
+	must(t, s.Put(t.Context(), "a", []byte("<Error></Error>")))
+	wantObject(t, s, "a", "<Error></Error>")
+	m.play(failures...)
+	must(t, s.Delete(t.Context(), "a"))
+	if _, err := read(t.Context(), s, "a"); !errors.Is(err, objectstore.ErrNotFound) {
+		t.Errorf("the deleted object: %v", err)
+	}
+
+	endless := reply(200, "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>")
+	m.play(slices.Repeat([]http.HandlerFunc{endless}, attemptsMax)...)
+	_, err := keys(t.Context(), s)
+	wantError(t, err, "s3://bucket/: "+m.URL+": Truncated response")
+}
+
 func TestPermanentFailuresAreExplained(t *testing.T) {
 	m, s := openMock(t)
 	for _, c := range []struct {
@@ -83,7 +102,7 @@ func TestPermanentFailuresAreExplained(t *testing.T) {
 		{403, "AccessDenied", "need the permission s3:PutObject", objectstore.ErrDenied},
 		{403, "InvalidObjectState", "has archived the object; restore it", objectstore.ErrDenied},
 		{403, "AccountProblem", "403 AccountProblem", objectstore.ErrDenied},
-		{400, "ExpiredToken", "session token", objectstore.ErrDenied},
+		{400, "IllegalLocationConstraintException", "check --s3-region", nil},
 		{403, "QuotaExceeded", "QuotaExceeded", objectstore.ErrFull},
 		{507, "XMinioStorageFull", "XMinioStorageFull", objectstore.ErrFull},
 		{403, "RequestTimeTooSkewed", "set the clock", nil},

@@ -9,92 +9,143 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const (
-	setKeys = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+	setKeys      = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+	instanceRole = "the instance's role"
 
 	// metadataTimeout limits a request to the instance metadata service. Outside EC2 nothing answers
 	// at its address, and the user is waiting to learn that the credentials are missing.
 	metadataTimeout = 2 * time.Second
-	// roleTimeout limits a request for the credentials of a container or a web identity.
+	// roleTimeout limits a request to any other service for credentials.
 	roleTimeout = 30 * time.Second
 )
 
-// credentialSource is where the credentials come from. Its provider renews temporary ones.
-type credentialSource struct {
-	name     string // for messages
-	provider credentials.Provider
-	// lastResort means that nothing is configured, so that a failure means "no credentials".
-	lastResort bool
+var errCredentials = errors.New("get credentials")
+
+// keyring gives minio-go the credentials that Amazon's SDK finds. minio-go caches them, and calls
+// the methods under its lock. Each renewal reads the settings anew, because files get rewritten.
+type keyring struct {
+	options Options
+	source  string    // where the first credentials came from, and all later ones must
+	renewAt time.Time // zero if the credentials do not expire
 }
 
-// chooseSource returns the first source that is configured, in the order of Amazon's SDKs. A source
-// that fails is an error. Trying the next one would hide the cause, and act as another identity.
-func chooseSource(s settings, o Options) (credentialSource, error) {
-	id, secret := env("AWS_ACCESS_KEY_ID"), env("AWS_SECRET_ACCESS_KEY")
+func (k *keyring) IsExpired() bool {
+	return !k.renewAt.IsZero() && !k.options.Clock.Now().Before(k.renewAt)
+}
+
+func (k *keyring) Retrieve() (credentials.Value, error) {
+	return k.RetrieveWithCredContext(&credentials.CredContext{})
+}
+
+func (k *keyring) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	isFirst := k.source == ""
+	keys, err := k.fetch(cmp.Or(c.Context, context.Background()))
+	if p, ok := errors.AsType[*processcreds.ProviderError](err); ok {
+		// The SDK's text quotes the process's output, with the secret key.
+		err = fmt.Errorf("credential_process: %w", cmp.Or(errors.Unwrap(p.Err), p.Err))
+	}
+	// A secret from a file often has a line end.
+	id, secret := strings.TrimSpace(keys.AccessKeyID), strings.TrimSpace(keys.SecretAccessKey)
+	if err == nil && (id == "" || secret == "") {
+		err = errors.New("a key is empty")
+	}
 	switch {
-	case id != "" && secret != "":
-		return credentialSource{name: "AWS_ACCESS_KEY_ID", provider: &credentials.Static{
-			Value: credentials.Value{
-				AccessKeyID: id, SecretAccessKey: secret, SessionToken: env("AWS_SESSION_TOKEN"),
-				SignerType: credentials.SignatureV4,
-			},
-		}}, nil
+	case err != nil && k.source == "":
+		return credentials.Value{}, fmt.Errorf("%w: %w", objectstore.ErrDenied, err)
+	case err != nil && isFirst && k.source == instanceRole:
+		return credentials.Value{}, fmt.Errorf("%w: found no credentials for S3; %s, or AWS_PROFILE "+
+			"(no instance role: %w)", objectstore.ErrDenied, setKeys, err)
+	case err != nil:
+		return credentials.Value{}, fmt.Errorf("%w from %s: %w", errCredentials, k.source, err)
+	}
+	k.renewAt = time.Time{}
+	if keys.CanExpire {
+		now := k.options.Clock.Now()
+		k.renewAt = now.Add(keys.Expires.Sub(now) / 5 * 4)
+	}
+	return credentials.Value{
+		AccessKeyID: id, SecretAccessKey: secret, SessionToken: strings.TrimSpace(keys.SessionToken),
+		SignerType: credentials.SignatureV4,
+	}, nil
+}
+
+// fetch asks the first source that is configured. If that fails, it tries no other.
+func (k *keyring) fetch(ctx context.Context) (none aws.Credentials, err error) {
+	s, err := loadSettings(ctx, k.options)
+	if err != nil {
+		return none, err
+	}
+	source, err := s.source()
+	if err != nil {
+		return none, err
+	}
+	if k.source == "" {
+		k.source = source
+	} else if source != k.source {
+		return none, fmt.Errorf("they are gone, and %s would be another identity", source)
+	}
+	timeout := cmp.Or(k.options.metadataTimeout, metadataTimeout)
+	// No proxy can reach the services on this machine.
+	local := func(timeout time.Duration) *http.Client {
+		return &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: timeout}
+	}
+	c, err := config.LoadDefaultConfig(ctx, config.WithRegion(s.region),
+		config.WithSharedConfigFiles(s.profile.files[:1]),
+		config.WithSharedCredentialsFiles(s.profile.files[1:]),
+		config.WithDefaultsMode(aws.DefaultsModeLegacy), // "auto" would ask for the instance's region
+		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = 0 }),
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(roleTimeout).
+			WithTransportOptions(func(t *http.Transport) {
+				t.TLSClientConfig.RootCAs, t.DisableKeepAlives = s.roots, true
+			})),
+		config.WithEndpointCredentialOptions(func(o *endpointcreds.Options) {
+			o.HTTPClient = local(roleTimeout)
+		}),
+		config.WithEC2RoleCredentialOptions(func(o *ec2rolecreds.Options) {
+			o.Client = imds.NewFromConfig(aws.Config{
+				ConfigSources: []any{s.env, s.profile.SharedConfig}, HTTPClient: local(timeout),
+				Retryer: func() aws.Retryer { return aws.NopRetryer{} },
+			})
+		}))
+	if err != nil {
+		return none, err
+	}
+	return c.Credentials.Retrieve(ctx)
+}
+
+// source names what the SDK will choose. It fails where the SDK would skip half a pair of keys.
+func (s settings) source() (string, error) {
+	id, secret, p := env("AWS_ACCESS_KEY_ID"), env("AWS_SECRET_ACCESS_KEY"), s.profile
+	switch {
+	case s.env.Credentials.HasKeys():
+		return "AWS_ACCESS_KEY_ID", nil
 	case id != "":
-		return credentialSource{}, errors.New("AWS_ACCESS_KEY_ID is set without AWS_SECRET_ACCESS_KEY")
+		return "", errors.New("AWS_ACCESS_KEY_ID is set without AWS_SECRET_ACCESS_KEY")
 	case secret != "":
-		return credentialSource{}, errors.New("AWS_SECRET_ACCESS_KEY is set without AWS_ACCESS_KEY_ID")
-	case env("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		return credentialSource{name: "AWS_WEB_IDENTITY_TOKEN_FILE", provider: &credentials.IAM{
-			Client:   &http.Client{Transport: newTransport(s.roots), Timeout: roleTimeout},
-			Endpoint: cmp.Or(env("AWS_ENDPOINT_URL_STS"), env("AWS_ENDPOINT_URL")), Region: s.region,
-		}}, nil
-	case s.profile.values["role_arn"] != "":
-		return credentialSource{}, fmt.Errorf("the AWS profile %q has role_arn, which is not "+
-			"supported; run `aws configure export-credentials --format env` and set its variables",
-			s.profile.name)
-	case s.profile.hasCredentials():
-		return credentialSource{
-			name:     fmt.Sprintf("the AWS profile %q", s.profile.name),
-			provider: &credentials.FileAWSCredentials{Profile: s.profile.name},
-		}, nil
-	case env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")+env("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
-		return credentialSource{
-			name: "the container's role", provider: &credentials.IAM{Client: localClient(roleTimeout)},
-		}, nil
-	case strings.EqualFold(env("AWS_EC2_METADATA_DISABLED"), "true"):
-		return credentialSource{}, errNoCredentials
+		return "", errors.New("AWS_SECRET_ACCESS_KEY is set without AWS_ACCESS_KEY_ID")
+	case s.env.WebIdentityTokenFilePath != "":
+		return "AWS_WEB_IDENTITY_TOKEN_FILE", nil
+	case p.Credentials.HasKeys(), cmp.Or(p.RoleARN, p.CredentialProcess, p.LoginSession,
+		p.SSOSessionName, p.SSORoleName, p.SSOAccountID, p.SSOStartURL, p.SSORegion) != "":
+		return p.String(), nil
+	case p.mentions["aws_access_key_id"], p.mentions["aws_secret_access_key"]:
+		return "", fmt.Errorf("%s needs both aws_access_key_id and aws_secret_access_key, under [%s] "+
+			"in %s", p, p.Profile, p.files[1])
+	case s.env.ContainerCredentialsRelativePath+s.env.ContainerCredentialsEndpoint != "":
+		return "the container's role", nil
 	}
-	return credentialSource{name: "the instance's role", lastResort: true, provider: &credentials.IAM{
-		Client:   localClient(cmp.Or(o.metadataTimeout, metadataTimeout)),
-		Endpoint: strings.TrimRight(env("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/"),
-	}}, nil
-}
-
-var errNoCredentials = errors.New("found no credentials for S3; " + setKeys + ", or AWS_PROFILE")
-
-// localClient returns a client for a service on this machine, which a proxy cannot reach.
-func localClient(timeout time.Duration) *http.Client {
-	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: timeout}
-}
-
-// load gets the first credentials.
-func (s credentialSource) load(
-	ctx context.Context, transport http.RoundTripper,
-) (*credentials.Credentials, error) {
-	c := credentials.New(s.provider)
-	_, err := c.GetWithContext(&credentials.CredContext{
-		Context: ctx, Client: &http.Client{Transport: transport},
-	})
-	switch {
-	case err == nil:
-		return c, nil
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	case s.lastResort:
-		return nil, fmt.Errorf("%w (no instance role: %w)", errNoCredentials, err)
-	}
-	return nil, fmt.Errorf("get credentials from %s: %w", s.name, err)
+	return instanceRole, nil
 }

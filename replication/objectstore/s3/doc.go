@@ -13,9 +13,14 @@
 //     condition, or refuse it with 501. The read before each such PUT then has to suffice.
 //   - A request that fails with 500 may have taken effect. It must be repeated, and so must one
 //     that fails with 503 SlowDown, after a growing delay.
-//   - ListObjectsV2 returns at most 1,000 keys a page, in ascending order.
+//   - A response with the status 200 may hold an error, which counts as a 500.
+//   - ListObjectsV2 returns at most 1,000 keys a page, in ascending order. A page without keys need
+//     not be the last.
+//   - Each object is deleted by its own request, so there are no partial failures.
 //   - Without s3:ListBucket, reading a missing object fails with 403 instead of 404. Open lists the
 //     bucket, so it finds that this permission is missing.
+//
+// Amazon's SDK reads the profile and finds the credentials, but its S3 client is not linked.
 //
 // minio-go signs and sends the requests. This package retries them itself, because the library
 // does not retry a 409 or a response that breaks off.

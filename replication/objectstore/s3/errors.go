@@ -30,13 +30,26 @@ const (
 // retry calls try until it succeeds, fails permanently, or has been called attempts times.
 func (b *bucket) retry(ctx context.Context, attempts int, try func() error) error {
 	for attempt := 1; ctx.Err() == nil; attempt++ {
-		err := try()
+		err := b.renewing(try)
 		if err == nil || attempt == attempts || !isTransient(err) {
 			return err
 		}
 		b.pause(ctx, attempt)
 	}
 	return ctx.Err()
+}
+
+// renewing calls try, and once more with new credentials if the server has refused the cached ones.
+// A session can end early, and the keys in a file can be replaced.
+func (b *bucket) renewing(try func() error) error {
+	err := try()
+	switch responseOf(err).Code {
+	case "ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidAccessKeyId",
+		"SignatureDoesNotMatch":
+		b.keys.Expire()
+		return try()
+	}
+	return err
 }
 
 // pause waits after the given number of consecutive failures, or until ctx is done.
@@ -61,7 +74,8 @@ func isTransient(err error) bool {
 	r := responseOf(err)
 	switch r.Code {
 	case "RequestTimeout", "SlowDown", "IncompleteBody", "BadDigest", "OperationAborted",
-		"ConditionalRequestConflict":
+		"ConditionalRequestConflict", "TemporaryRedirect", "Throttling", "ThrottlingException",
+		"KMS.ThrottlingException", "RequestLimitExceeded", "RequestThrottled":
 		return true
 	}
 	switch r.StatusCode {
@@ -95,7 +109,7 @@ func (b *bucket) fail(ctx context.Context, op operation, key string, err error) 
 		err = ctx.Err()
 	case r.StatusCode != 0:
 		err = b.explainResponse(op, r)
-	case !errors.Is(err, objectstore.ErrExists):
+	case !errors.Is(err, objectstore.ErrExists) && !errors.Is(err, errCredentials):
 		err = b.explainConnection(err)
 	}
 	return fmt.Errorf("%s s3://%s/%s%s: %w", op.verb, b.name, b.prefix, key, err)
@@ -157,7 +171,8 @@ func (b *bucket) explainResponse(op operation, r minio.ErrorResponse) error {
 			b.encryption.algorithm)
 	case b.endpoint.Scheme == "http" && strings.Contains(r.Message, "HTTPS"):
 		return fmt.Errorf("the server expects TLS; use the endpoint https://%s", b.endpoint.Host)
-	case r.Code == "AuthorizationHeaderMalformed", r.Code == "PermanentRedirect":
+	case r.Code == "AuthorizationHeaderMalformed", r.Code == "PermanentRedirect",
+		r.Code == "IllegalLocationConstraintException":
 		return fmt.Errorf("%s returned %s; check --s3-region, which is %s",
 			b.endpoint, response, b.region)
 	}
@@ -190,7 +205,7 @@ func (b *bucket) explainConnection(err error) error {
 	case isUntrusted(err):
 		return fmt.Errorf("%s: %w; for a private certificate authority, set AWS_CA_BUNDLE to its "+
 			"PEM file", b.endpoint, err)
-	case errors.Is(err, errNotS3), errors.Is(err, errNoRanges):
+	case errors.Is(err, errNotS3), errors.Is(err, errNoRanges), responseOf(err).Code != "":
 		return fmt.Errorf("%s: %w", b.endpoint, err)
 	}
 	if _, ok := errors.AsType[*net.DNSError](err); ok && b.lookup == minio.BucketLookupDNS {

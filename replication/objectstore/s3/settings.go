@@ -2,21 +2,20 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io/fs"
-	"maps"
 	"net"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
-	"gopkg.in/ini.v1"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -31,6 +30,7 @@ type settings struct {
 	endpoint *url.URL
 	region   string
 	roots    *x509.CertPool // nil means the system's certificate authorities
+	env      config.EnvConfig
 	profile  profile
 	lookup   minio.BucketLookupType
 }
@@ -66,13 +66,16 @@ func lookupOf(style string, endpoint *url.URL) (minio.BucketLookupType, error) {
 // env returns an environment variable, without the line end that a secret from a file often has.
 func env(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
-func loadSettings(o Options) (s settings, err error) {
-	s.profile, err = loadProfile(o.FS)
+func loadSettings(ctx context.Context, o Options) (s settings, err error) {
+	s.env, err = config.NewEnvConfig()
 	if err != nil {
 		return s, err
 	}
-	s.endpoint, err = parseEndpoint(cmp.Or(strings.TrimSpace(o.Endpoint), env("AWS_ENDPOINT_URL_S3"),
-		env("AWS_ENDPOINT_URL"), s.profile.values["endpoint_url"], amazonEndpoint))
+	s.profile, err = loadProfile(ctx, o.FS, s.env)
+	if err != nil {
+		return s, err
+	}
+	s.endpoint, err = s.findEndpoint(ctx, o)
 	if err != nil {
 		return s, err
 	}
@@ -80,12 +83,34 @@ func loadSettings(o Options) (s settings, err error) {
 	if err != nil {
 		return s, err
 	}
-	s.region = cmp.Or(o.Region, s3utils.GetRegionFromURL(*s.endpoint), env("AWS_REGION"),
-		env("AWS_DEFAULT_REGION"), s.profile.values["region"], defaultRegion)
-	if bundle := cmp.Or(env("AWS_CA_BUNDLE"), s.profile.values["ca_bundle"]); bundle != "" {
+	s.region = cmp.Or(o.Region, s3utils.GetRegionFromURL(*s.endpoint),
+		strings.TrimSpace(s.env.Region), s.profile.Region, defaultRegion)
+	if bundle := cmp.Or(s.env.CustomCABundle, s.profile.CustomCABundle); bundle != "" {
 		s.roots, err = loadRoots(o.FS, bundle)
 	}
 	return s, err
+}
+
+// findEndpoint has the order of the SDK's own S3 client, which is not linked because of its size.
+func (s settings) findEndpoint(ctx context.Context, o Options) (*url.URL, error) {
+	text, p := strings.TrimSpace(o.Endpoint), s.profile
+	if aws.ToBool(cmp.Or(s.env.IgnoreConfiguredEndpoints, p.IgnoreConfiguredEndpoints)) {
+		return parseEndpoint(cmp.Or(text, amazonEndpoint))
+	}
+	service, _, _ := p.GetServiceBaseEndpoint(ctx, "S3") // It only looks into a map.
+	text = cmp.Or(text, env("AWS_ENDPOINT_URL_S3"), env("AWS_ENDPOINT_URL"), service, p.BaseEndpoint)
+	if text != "" {
+		return parseEndpoint(text)
+	}
+	// Amazon is the default only if nothing suggests that another store was meant.
+	if p.mentions["endpoint_url"] {
+		return nil, fmt.Errorf("%s has an endpoint_url that is empty or misplaced; put it right "+
+			"below the profile's header in %s", p, p.files[0])
+	}
+	if _, err := o.FS.Stat(p.files[0]); err != nil && s.env.SharedConfigFile != "" {
+		return nil, fmt.Errorf("read AWS_CONFIG_FILE: %w", err)
+	}
+	return parseEndpoint(amazonEndpoint)
 }
 
 // parseEndpoint parses a URL, or a host that is reached with HTTPS. Its errors do not repeat the
@@ -122,53 +147,4 @@ func loadRoots(files vfs.FS, path string) (*x509.CertPool, error) {
 		return nil, fmt.Errorf("the CA bundle %s has no certificate in PEM format", path)
 	}
 	return roots, nil
-}
-
-// profile is the selected section of AWS's shared config and credentials files.
-type profile struct {
-	name   string
-	values map[string]string
-}
-
-func loadProfile(files vfs.FS) (profile, error) {
-	p := profile{name: cmp.Or(env("AWS_PROFILE"), "default"), values: map[string]string{}}
-	found := false
-	for _, file := range []struct{ variable, name string }{
-		{"AWS_CONFIG_FILE", "config"}, {"AWS_SHARED_CREDENTIALS_FILE", "credentials"},
-	} {
-		path := env(file.variable)
-		named := path != ""
-		if home, err := os.UserHomeDir(); !named && err == nil {
-			path = filepath.Join(home, ".aws", file.name)
-		}
-		text, err := files.ReadFile(path)
-		// A service often may not enter its home directory, and has its keys in the environment.
-		if errors.Is(err, fs.ErrNotExist) || err != nil && !named {
-			continue
-		}
-		if err != nil {
-			return p, fmt.Errorf("read %s: %w", file.variable, err)
-		}
-		sections, err := ini.Load(text)
-		if err != nil { // The parser's error quotes the line, which may hold a secret key.
-			return p, fmt.Errorf("%s has a line that is neither [PROFILE] nor NAME = VALUE", path)
-		}
-		for _, name := range []string{p.name, "profile " + p.name} {
-			if section, err := sections.GetSection(name); err == nil {
-				found = true
-				maps.Copy(p.values, section.KeysHash())
-			}
-		}
-	}
-	if !found && p.name != "default" {
-		return p, fmt.Errorf("AWS_PROFILE is %q, but no readable AWS config or credentials file has "+
-			"that profile", p.name)
-	}
-	return p, nil
-}
-
-// hasCredentials reports whether the profile says how to get credentials.
-func (p profile) hasCredentials() bool {
-	return cmp.Or(p.values["aws_access_key_id"], p.values["aws_secret_access_key"],
-		p.values["credential_process"], p.values["sso_role_name"], p.values["role_arn"]) != ""
 }

@@ -24,7 +24,7 @@ func TestSettings(t *testing.T) {
 	o := Options{FS: vfs.OS()}
 	want := func(want string) {
 		t.Helper()
-		s, err := loadSettings(o)
+		s, err := loadSettings(t.Context(), o)
 		must(t, err)
 		if got := s.endpoint.String() + " " + s.region; got != want {
 			t.Errorf("got %s, want %s", got, want)
@@ -33,6 +33,14 @@ func TestSettings(t *testing.T) {
 	want("https://s3.amazonaws.com us-east-1")
 	t.Setenv("AWS_CONFIG_FILE", writeFile(t, "[default]\r\nregion = a\r\nendpoint_url = http://profile.test\r\n"))
 	want("http://profile.test a")
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", writeFile(t, "[default] # mine\nendpoint_url = http://second.test\n"))
+	want("http://second.test a")
+	t.Setenv("AWS_CONFIG_FILE", writeFile(t, "[default]\nservices = own\n[services own]\n"+
+		"s3 =\n  endpoint_url = http://service.test\nsts =\n  endpoint_url = http://sts.test\n"))
+	want("http://service.test us-east-1")
+	t.Setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")
+	want("https://s3.amazonaws.com us-east-1")
+	t.Setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "")
 	t.Setenv("AWS_ENDPOINT_URL", "HTTP://Any.test:9000/\n")
 	t.Setenv("AWS_DEFAULT_REGION", "b")
 	want("http://any.test:9000 b")
@@ -50,7 +58,25 @@ func TestSettings(t *testing.T) {
 		"s3://bucket":                "must be a URL",
 		"http://":                    "must be a URL",
 	} {
-		_, err := loadSettings(Options{FS: o.FS, Endpoint: endpoint})
+		_, err := loadSettings(t.Context(), Options{FS: o.FS, Endpoint: endpoint})
+		wantError(t, err, text)
+	}
+}
+
+// TestNoOtherDestination only resolves the settings. The SDK alone would choose Amazon in each case.
+func TestNoOtherDestination(t *testing.T) {
+	isolate(t)
+	for path, text := range map[string]string{
+		writeFile(t, "[default]\nendpoint_url http://own.test\n"):           "line 2 of",
+		writeFile(t, "[default\nendpoint_url = http://own.test\n"):          "line 1 of",
+		writeFile(t, "\ufeff[default]\nendpoint_url = http://own.test\n"):   "line 1 of",
+		writeFile(t, "[default]\ns3 =\n  endpoint_url = http://own.test\n"): "empty or misplaced",
+		writeFile(t, "[default]\nservices = typo\n"):                        "[services NAME]",
+		filepath.Join(t.TempDir(), "typo"):                                  "read AWS_CONFIG_FILE",
+		t.TempDir():                                                         "read the AWS profiles",
+	} {
+		t.Setenv("AWS_CONFIG_FILE", path)
+		_, err := loadSettings(t.Context(), Options{FS: vfs.OS()})
 		wantError(t, err, text)
 	}
 }
@@ -64,10 +90,13 @@ func startRoles(t *testing.T) string {
 	mux.Handle("/latest/meta-data/iam/security-credentials/{$}", reply(200, "role"))
 	mux.Handle("/latest/meta-data/iam/security-credentials/role", reply(200, fmt.Sprintf(keys, "instance-key", future)))
 	mux.Handle("/container", reply(200, fmt.Sprintf(keys, "container-key", future)))
-	mux.Handle("POST /sts/", reply(200, `<AssumeRoleWithWebIdentityResponse
-		xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
-		<AccessKeyId>web-key</AccessKeyId><SecretAccessKey>hidden</SecretAccessKey><Expiration>`+future+`</Expiration>
-		</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`))
+	mux.HandleFunc("POST /sts/", func(w http.ResponseWriter, r *http.Request) {
+		action := r.FormValue("Action")
+		key := map[string]string{"AssumeRoleWithWebIdentity": "web-key", "AssumeRole": "role-key"}[action]
+		fmt.Fprintf(w, `<%[1]sResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><%[1]sResult><Credentials>
+			<AccessKeyId>%s</AccessKeyId><SecretAccessKey>hidden</SecretAccessKey><SessionToken>t</SessionToken>
+			<Expiration>%s</Expiration></Credentials></%[1]sResult></%[1]sResponse>`, action, key, future)
+	})
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL
@@ -91,6 +120,9 @@ func TestOrderOfCredentials(t *testing.T) {
 		{"container-key", []string{"AWS_CONTAINER_CREDENTIALS_FULL_URI", roles + "/container"}},
 		{"default-key", []string{"AWS_SHARED_CREDENTIALS_FILE", file}},
 		{"other-key", []string{"AWS_PROFILE", "other"}},
+		{"role-key", []string{
+			"AWS_PROFILE", "role", "AWS_CONFIG_FILE", writeFile(t, "[profile role]\nrole_arn = r\nsource_profile = other\n"),
+		}},
 		{"web-key", []string{"AWS_WEB_IDENTITY_TOKEN_FILE", writeFile(t, "token"), "AWS_ROLE_ARN", "role"}},
 		{"env-key", []string{"AWS_ACCESS_KEY_ID", "env-key\n", "AWS_SECRET_ACCESS_KEY", "hidden\r\n"}},
 	} {
@@ -117,7 +149,10 @@ func TestBrokenCredentials(t *testing.T) {
 		{"AWS_PROFILE", "typo", `AWS_PROFILE is "typo"`},
 		{"AWS_SHARED_CREDENTIALS_FILE", writeFile(t, "[default]\naws_secret_access_key hidden\n"), "neither [PROFILE]"},
 		{"AWS_SHARED_CREDENTIALS_FILE", writeFile(t, "[default]\naws_access_key_id = key\n"), `profile "default"`},
-		{"AWS_CONFIG_FILE", writeFile(t, "[default]\nrole_arn = role\n"), "has role_arn"},
+		{"AWS_CONFIG_FILE", writeFile(t, "[default]\nrole_arn = role\nsource_profile = typo\n"), "of profile typo"},
+		{"AWS_CONFIG_FILE", writeFile(t, "[default]\naws_access_key_id = key\naws_secret_access_key =\n"), "needs both"},
+		{"AWS_CONFIG_FILE", writeFile(t, "[default]\ncredential_process = echo hidden\n"), "credential_process: invalid"},
+		{"AWS_CONFIG_FILE", writeFile(t, "[default]\nsso_role_name = Backup\n"), "missing required configuration"},
 		{"AWS_WEB_IDENTITY_TOKEN_FILE", filepath.Join(t.TempDir(), "missing"), "from AWS_WEB_IDENTITY_TOKEN_FILE"},
 		{"AWS_CONTAINER_CREDENTIALS_FULL_URI", roles + "/missing", "from the container's role"},
 		{"AWS_EC2_METADATA_SERVICE_ENDPOINT", silent.URL, "found no credentials"},

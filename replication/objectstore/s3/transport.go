@@ -23,16 +23,18 @@ const (
 	stallMax     = time.Minute
 	idleConnsMax = 128
 	idleConnTime = 15 * time.Second
-	// listStartBytes is the part of a response in which the root element of a list must begin.
+	// listStartBytes is the part of a response in which the root element must begin.
 	listStartBytes = 512
 )
 
 var (
 	errStalled = fmt.Errorf("no progress for %.0f seconds", stallMax.Seconds())
-	errNotS3   = errors.New("the response is not a list of objects; check that the endpoint is " +
+	errNotS3   = errors.New("the response is not from S3; check that the endpoint is " +
 		"the S3 API, and not a web console")
 
-	listStart = regexp.MustCompile(`<(\w+:)?List`)
+	listStart  = regexp.MustCompile(`<(\w+:)?List`)
+	errorStart = regexp.MustCompile(`<Error[\s>]`)
+	pageStart  = regexp.MustCompile(`(?i)<html[\s>]`)
 )
 
 func newTransport(roots *x509.CertPool) *http.Transport {
@@ -47,7 +49,7 @@ func newTransport(roots *x509.CertPool) *http.Transport {
 	}
 }
 
-// watchdog is a transport that fails requests that stall, and lists that are not lists.
+// watchdog is a transport that fails requests that stall, and successes that are none.
 type watchdog struct {
 	next  http.RoundTripper
 	clock clock.Clock
@@ -68,8 +70,9 @@ func (w watchdog) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	resp.Body = watchedDownload{resp.Body, timer, ctx, cancel}
-	if resp.StatusCode == http.StatusOK && req.URL.Query().Has("list-type") {
-		if err := checkList(resp); err != nil {
+	isList := req.URL.Query().Has("list-type")
+	if resp.StatusCode == http.StatusOK && (isList || req.Method != http.MethodGet) {
+		if err := checkSuccess(resp, isList); err != nil {
 			return nil, errors.Join(err, resp.Body.Close())
 		}
 	}
@@ -84,15 +87,19 @@ func causeOf(ctx context.Context, err error) error {
 	return err
 }
 
-// checkList checks the root element of a list. minio-go takes any XML document, such as a proxy's
-// error page, for an empty list, and a prune must not conclude that no backup needs a chunk.
-func checkList(resp *http.Response) error {
+// checkSuccess checks the root element of a response with the status 200. minio-go ignores an error
+// there, and takes any XML document, such as a proxy's error page, for an empty list. But an upload
+// must not be lost, and a prune must not conclude that no backup needs a chunk.
+func checkSuccess(resp *http.Response, isList bool) error {
 	buffered := bufio.NewReader(resp.Body)
 	start, err := buffered.Peek(listStartBytes)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if !listStart.Match(start) {
+	switch {
+	case errorStart.Match(start):
+		resp.StatusCode = http.StatusInternalServerError
+	case isList && !listStart.Match(start), pageStart.Match(start):
 		return errNotS3
 	}
 	resp.Body = struct {
