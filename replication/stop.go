@@ -2,9 +2,8 @@ package replication
 
 import (
 	"errors"
-	"sync"
-	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -151,20 +150,10 @@ func (m *Manager) eachSlot(all []slot, fn func(s slot) error) []error {
 	return errs
 }
 
-// inParallel calls do for 0 to n-1 on up to limit goroutines, or on one in manual mode, and waits
-// for them. Each goroutine makes many calls, because growing a new stack for each is expensive.
+// inParallel is task.Each, with one goroutine in manual mode.
 func (m *Manager) inParallel(n, limit int, do func(i int)) {
 	if m.o.Manual {
 		limit = 1
 	}
-	var next atomic.Int64
-	var workers sync.WaitGroup
-	for range min(n, limit) {
-		workers.Go(func() {
-			for i := next.Add(1); i <= int64(n); i = next.Add(1) {
-				do(int(i - 1))
-			}
-		})
-	}
-	workers.Wait()
+	task.Each(n, limit, do)
 }

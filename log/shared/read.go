@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"sync"
-	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -153,18 +152,11 @@ func (m *Map) readAll(pieces []piece, access Access) {
 		}
 		return
 	}
-	var next atomic.Int64
-	var readers sync.WaitGroup
-	for range min(readsMax, len(pieces)) {
-		readers.Go(func() { // exits when no piece is left
-			for i := next.Add(1); i <= int64(len(pieces)); i = next.Add(1) {
-				s.reads <- struct{}{}
-				read(&pieces[i-1])
-				<-s.reads
-			}
-		})
-	}
-	readers.Wait()
+	task.Each(len(pieces), readsMax, func(i int) {
+		s.reads <- struct{}{}
+		read(&pieces[i])
+		<-s.reads
+	})
 }
 
 type reader interface {

@@ -8,7 +8,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"sync"
 	"syscall"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -139,15 +139,11 @@ func (t target) wrongAmong(
 	ctx context.Context, timeout time.Duration, clusterID string, all []advertisement,
 ) []*AddressError {
 	wrong := make([]*AddressError, len(all))
-	var dials sync.WaitGroup
-	for i, a := range all {
-		dials.Go(func() {
-			if err := t.identify(ctx, timeout, clusterID, a); err != nil {
-				wrong[i] = &AddressError{a, err}
-			}
-		})
-	}
-	dials.Wait()
+	task.Each(len(all), len(all), func(i int) {
+		if err := t.identify(ctx, timeout, clusterID, all[i]); err != nil {
+			wrong[i] = &AddressError{all[i], err}
+		}
+	})
 	return slices.DeleteFunc(wrong, func(e *AddressError) bool { return e == nil })
 }
 

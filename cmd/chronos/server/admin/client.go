@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -154,11 +154,7 @@ func responsesOf[Q, A any](
 // inParallel runs a sequence of Kafka requests for each broker. The results are in any order.
 func inParallel[W, R any](work map[int32]W, f func(node int32, w W) R) []R {
 	nodes, results := slices.Collect(maps.Keys(work)), make([]R, len(work))
-	var running sync.WaitGroup
-	for i, node := range nodes {
-		running.Go(func() { results[i] = f(node, work[node]) })
-	}
-	running.Wait()
+	task.Each(len(nodes), len(nodes), func(i int) { results[i] = f(nodes[i], work[nodes[i]]) })
 	return results
 }
 

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/history"
@@ -44,22 +43,16 @@ func (c *call) addLastRuns(page []Schedule, records []pending.Record) {
 	ctx, cancel := context.WithTimeout(c.ctx, lastRunWaitMax)
 	defer cancel()
 	histories := make([]pending.History, len(records)) // without a Topic if the lookup has failed
-	var lookups errgroup.Group
-	lookups.SetLimit(lastRunLookupsMax)
-	for i, r := range records {
+	task.Each(len(records), lastRunLookupsMax, func(i int) {
+		r := &records[i]
 		if !r.Recurs() || r.ID == "" {
-			continue
+			return
 		}
-		// lookups.Wait below waits for this goroutine.
-		lookups.Go(func() error {
-			found, err := c.Schedules.HistoryOf(ctx, pending.HistoryQuery{ID: r.ID, Topic: r.Topic})
-			if err == nil && len(found) == 1 && len(found[0].Unavailable) == 0 {
-				histories[i] = pending.History{Topic: r.Topic, Events: lastRunIn(found[0].Events)}
-			}
-			return nil
-		})
-	}
-	_ = lookups.Wait() // No lookup returns an error.
+		found, err := c.Schedules.HistoryOf(ctx, pending.HistoryQuery{ID: r.ID, Topic: r.Topic})
+		if err == nil && len(found) == 1 && len(found[0].Unavailable) == 0 {
+			histories[i] = pending.History{Topic: r.Topic, Events: lastRunIn(found[0].Events)}
+		}
+	})
 	queues := c.Shares.QueueHistories(c.ctx, histories, c.seesGroup, c.seesTopic)
 	for i := range records {
 		if records[i].Recurs() {
