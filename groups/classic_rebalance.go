@@ -118,7 +118,6 @@ func (g *classicGroup) completeJoin(fx *effects) {
 func (g *classicGroup) dropLateMembers(fx *effects) {
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.join == nil && m.instanceID == nil {
-			g.env.count.rebalanceTimeouts.Add(1)
 			g.remove(fx, m, removedLate)
 		}
 	}
@@ -198,7 +197,6 @@ func (g *classicGroup) expireUnsynced(fx *effects) {
 	removed := 0
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.unsynced {
-			g.env.count.rebalanceTimeouts.Add(1)
 			g.remove(fx, m, removedUnsynced)
 			removed++
 		}

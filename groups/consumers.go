@@ -291,7 +291,6 @@ func (g *group) tickConsumers(fx *effects) {
 	for _, r := range removed {
 		if r.Late {
 			g.env.logRemoval(g.id, r.MemberID, removedLate)
-			g.env.count.rebalanceTimeouts.Add(1)
 		} else {
 			g.env.logRemoval(g.id, r.MemberID, removedSilent)
 			g.env.count.sessionTimeouts.Add(1)

@@ -11,9 +11,8 @@ type Metrics struct {
 	Groups map[string]int64
 	// Members and Offsets are the current numbers of members and committed offsets.
 	Members, Offsets int64
-	// Rebalances counts completed rebalances. SessionTimeouts and RebalanceTimeouts count the members
-	// removed by each timeout.
-	Rebalances, SessionTimeouts, RebalanceTimeouts int64
+	// Rebalances counts completed rebalances. SessionTimeouts counts members that fell silent.
+	Rebalances, SessionTimeouts int64
 	// Commits counts durable offset commits, one per partition. CommitFailures counts those whose
 	// write failed.
 	Commits, CommitFailures int64
@@ -27,21 +26,20 @@ type Metrics struct {
 
 // counters holds the live counters of Metrics.
 type counters struct {
-	rebalances, sessionTimeouts, rebalanceTimeouts atomic.Int64
-	commits, commitFailures, expired               atomic.Int64
+	rebalances, sessionTimeouts      atomic.Int64
+	commits, commitFailures, expired atomic.Int64
 }
 
 // Metrics returns a snapshot. It takes each shard's lock once, for as long as it takes
 // to count its groups.
 func (c *Coordinator) Metrics() Metrics {
 	m := Metrics{
-		Groups:            make(map[string]int64, len(stateNames)),
-		Rebalances:        c.count.rebalances.Load(),
-		SessionTimeouts:   c.count.sessionTimeouts.Load(),
-		RebalanceTimeouts: c.count.rebalanceTimeouts.Load(),
-		Commits:           c.count.commits.Load(),
-		CommitFailures:    c.count.commitFailures.Load(),
-		ExpiredOffsets:    c.count.expired.Load(),
+		Groups:          make(map[string]int64, len(stateNames)),
+		Rebalances:      c.count.rebalances.Load(),
+		SessionTimeouts: c.count.sessionTimeouts.Load(),
+		Commits:         c.count.commits.Load(),
+		CommitFailures:  c.count.commitFailures.Load(),
+		ExpiredOffsets:  c.count.expired.Load(),
 	}
 	for _, name := range stateNames {
 		m.Groups[name] = 0

@@ -253,7 +253,6 @@ func (l *Log) writeLocked(p []byte, end Offset) error {
 		rest = rest[len(b):]
 	}
 	l.markDirtyLocked(active)
-	l.counters.appends.Add(1)
 	l.counters.appendedBytes.Add(int64(len(p)))
 	// Store the size first, so that a reader that sees the new end offset also finds the bytes.
 	active.size.Store(pos)

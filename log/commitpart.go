@@ -242,7 +242,6 @@ func (p *commitPart) finish() {
 	p.unpin()
 	p.log.committing.at = p.to
 	p.log.raiseFlushed(p.to.offset)
-	p.log.counters.commits.Add(1)
 	p.log.committing.Unlock()
 }
 

@@ -37,7 +37,6 @@ type CompactionRequest struct {
 type CompactionResult struct {
 	From, To Offset // [From, To) is the newly compacted range.
 	Full     bool   // Full means that the pass ended early because the key map was full.
-	Keys     int    // Keys is the number of distinct keys in [From, To).
 
 	// RewriteResult counts the data that was read, removed and replaced. BytesRead counts the new
 	// range twice, because it is also read to build the key map.
@@ -127,7 +126,6 @@ func (k *keyCompaction) readKeys(from, bound Offset) error {
 		}
 		return err
 	})
-	k.res.Keys = k.keys.Len()
 	if errors.Is(err, errMapFull) {
 		k.res.Full = true
 		return nil

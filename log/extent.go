@@ -169,7 +169,6 @@ func (e *Extent) nextOfWindow() []byte {
 
 // advance marks the batches up to a boundary as read.
 func (e *Extent) advance(to boundary) {
-	e.log.counters.readBytes.Add(to.pos - e.at.pos)
 	e.log.expectConsumer(to.offset)
 	e.seg.dropWindows(e.at.pos-windowBytes, to.pos)
 	e.at = to

@@ -35,16 +35,15 @@ type SegmentCorruption struct {
 
 // SegmentSummary is the result of InspectSegment.
 type SegmentSummary struct {
-	Path        string
-	Base        Offset // Base is the base offset in the file name.
-	End         Offset // End is the offset after the last intact batch.
-	EndPos      int64  // EndPos is the position after the last intact batch.
-	Bytes       int64  // Bytes is the file's length.
-	Batches     int64
-	Records     int64
-	Corruptions int
-	MaxTime     UnixMs // MaxTime is the greatest timestamp, or -1.
-	ZeroTail    int64  // ZeroTail is how many zeros follow the last batch.
+	Path     string
+	Base     Offset // Base is the base offset in the file name.
+	End      Offset // End is the offset after the last intact batch.
+	EndPos   int64  // EndPos is the position after the last intact batch.
+	Bytes    int64  // Bytes is the file's length.
+	Batches  int64
+	Records  int64
+	MaxTime  UnixMs // MaxTime is the greatest timestamp, or -1.
+	ZeroTail int64  // ZeroTail is how many zeros follow the last batch.
 }
 
 // InspectSegment validates every batch of a segment file from o.From on. After a corrupt range it
@@ -133,7 +132,6 @@ func (w *segmentWalker) skipCorruption(at int64, cause error) (more bool, err er
 		w.sc = scanner{seg: w.seg, size: w.file.size, pos: pos}
 		w.next, more = next, true
 	}
-	w.sum.Corruptions++
 	if w.o.OnCorruption != nil {
 		err = w.o.OnCorruption(c)
 	}

@@ -29,7 +29,6 @@ func (l *Log) Read(dst []byte, r ReadRequest) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	l.counters.readBytes.Add(int64(len(out) - len(dst)))
 	return out, nil
 }
 
@@ -308,7 +307,6 @@ func (l *Log) ReadWithin(dst []byte, base Offset, pos, n int) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	l.counters.readBytes.Add(int64(n))
 	return out, nil
 }
 

@@ -116,7 +116,6 @@ func (p *replay) run() error {
 		if err := p.sync(); err != nil {
 			return err
 		}
-		r.l.counters.replayedEntries.Add(int64(p.entries))
 		r.state.flushed, r.state.journalFrom = p.flushed, p.last+1
 	}
 	if !r.hasState || p.entries == 0 && r.unreplayed == "" {

@@ -263,8 +263,6 @@ func (r *recovery) accept(s *segment, b batch.Batch, pos int64) error {
 	}
 	s.size.Store(pos + int64(len(b)))
 	r.next = b.LastOffset() + 1
-	l.counters.recoveredBatches.Add(1)
-	l.counters.recoveredBytes.Add(int64(len(b)))
 	if l.o.OnRecover == nil {
 		return nil
 	}

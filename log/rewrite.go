@@ -38,7 +38,7 @@ type RewriteResult struct {
 	// Stale means that a concurrent deletion or truncation ended the pass early. Another pass does the
 	// rest.
 	Stale  bool
-	Counts compaction.Counts // Counts has the batches and records read and retained.
+	Counts compaction.Counts // Counts has the records read and retained.
 
 	BytesRead    int64
 	BytesWritten int64

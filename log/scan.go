@@ -81,7 +81,6 @@ func (l *Log) batches(from, to Offset, try tryRead, fn func(b batch.Batch) error
 			if b.BaseOffset() >= end { // possible only after a compaction gap
 				break
 			}
-			l.counters.readBytes.Add(int64(len(b)))
 			at = boundary{offset: b.LastOffset() + 1, pos: sc.pos}
 			if err := fn(b); err != nil {
 				return noOffset, err

@@ -59,29 +59,23 @@ type LatencyBucket struct {
 
 // counters holds the values behind Stats.
 type counters struct {
-	appends, appendedBytes, readBytes                atomic.Int64
-	flushes, fsyncs, flushedBytes, commits           atomic.Int64
-	recoveredBatches, recoveredBytes, truncatedBytes atomic.Int64
-	indexRebuilds, replayedEntries                   atomic.Int64
-	compactions, compactedRecords                    atomic.Int64
-	compactedBytes, compactionBytes                  atomic.Int64
-	compactionNs                                     atomic.Int64
-	fsyncLatency                                     Latency
+	flushes, fsyncs, flushedBytes   atomic.Int64
+	appendedBytes, truncatedBytes   atomic.Int64
+	indexRebuilds                   atomic.Int64
+	compactions, compactedRecords   atomic.Int64
+	compactedBytes, compactionBytes atomic.Int64
+	compactionNs                    atomic.Int64
+	fsyncLatency                    Latency
 }
 
 // Stats holds a log's statistics since Open.
 type Stats struct {
-	Appends       int64 // Appends counts successful appends.
-	AppendedBytes int64 // AppendedBytes is the total size of the appends.
-	ReadBytes     int64 // ReadBytes counts the batch bytes returned to readers.
-	Flushes       int64 // Flushes counts the flushes that had work to do.
-	Fsyncs        int64 // Fsyncs counts fdatasyncs of segments; a flush after a roll has several.
-	FlushedBytes  int64 // FlushedBytes counts the bytes made durable in segment files.
+	Flushes      int64 // Flushes counts the flushes that had work to do.
+	Fsyncs       int64 // Fsyncs counts fdatasyncs of segments; a flush after a roll has several.
+	FlushedBytes int64 // FlushedBytes counts the bytes made durable in segment files.
 
-	RecoveredBatches int64 // RecoveredBatches counts batches read by Open.
-	RecoveredBytes   int64 // RecoveredBytes is the total size of those batches.
-	TruncatedBytes   int64 // TruncatedBytes is the size of the torn tail that Open removed.
-	IndexRebuilds    int64 // IndexRebuilds counts rebuilds of a segment's indexes.
+	TruncatedBytes int64 // TruncatedBytes is the size of the torn tail that Open removed.
+	IndexRebuilds  int64 // IndexRebuilds counts rebuilds of a segment's indexes.
 
 	Compactions int64 // Compactions counts calls of Compact and Rewrite.
 	// CompactionReadBytes counts the bytes read. Compact reads the uncompacted range twice.
@@ -97,10 +91,8 @@ type Stats struct {
 func (l *Log) Stats() Stats {
 	c := &l.counters
 	return Stats{
-		Appends: c.appends.Load(), AppendedBytes: c.appendedBytes.Load(),
-		ReadBytes: c.readBytes.Load(), Flushes: c.flushes.Load(), Fsyncs: c.fsyncs.Load(),
-		FlushedBytes: c.flushedBytes.Load(), RecoveredBatches: c.recoveredBatches.Load(),
-		RecoveredBytes: c.recoveredBytes.Load(), TruncatedBytes: c.truncatedBytes.Load(),
+		Flushes: c.flushes.Load(), Fsyncs: c.fsyncs.Load(),
+		FlushedBytes: c.flushedBytes.Load(), TruncatedBytes: c.truncatedBytes.Load(),
 		IndexRebuilds: c.indexRebuilds.Load(), FsyncLatency: c.fsyncLatency.Snapshot(),
 		Compactions:            c.compactions.Load(),
 		CompactionReadBytes:    c.compactedBytes.Load(),

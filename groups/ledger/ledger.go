@@ -410,8 +410,5 @@ func (l *Ledger) IsFull() bool {
 // room returns how many more records the ledger may track.
 func (l *Ledger) room() int { return l.rules.LocksMax + l.rules.WaitingMax - l.Len() }
 
-// Acquired returns the number of acquired records.
-func (l *Ledger) Acquired() int { return l.locks }
-
 // AcquiredBy returns the number of records that h has acquired.
 func (l *Ledger) AcquiredBy(h Owner) int { return l.held[h] }

@@ -50,7 +50,6 @@ const (
 
 // Counts are the totals of a filter's input and output.
 type Counts struct {
-	Batches, BatchesKept int64
 	Records, RecordsKept int64
 	Changed              int64 // Changed counts rewritten and removed batches.
 }
@@ -58,10 +57,8 @@ type Counts struct {
 // Add counts batch b and its retained part left, which may be empty. It reports whether they
 // differ.
 func (c *Counts) Add(b, left batch.Batch) (changed bool) {
-	c.Batches++
 	c.Records += int64(b.Count())
 	if len(left) >= batch.HeaderBytes {
-		c.BatchesKept++
 		c.RecordsKept += int64(left.Count())
 	}
 	if changed = !bytes.Equal(left, b); changed {

@@ -5,10 +5,8 @@ type Stats struct {
 	Commits      int64 // Commits counts commit records.
 	Confirms     int64 // Confirms counts the empty records written by Confirm.
 	Entries      int64 // Entries counts committed entries.
-	BodyBytes    int64 // BodyBytes is the encoded size of those entries.
 	WrittenBytes int64 // WrittenBytes is the size of the records on disk, including padding.
 	Waits        int64 // Waits counts commits that found no file ready.
-	Created      int64 // Created counts new files.
 	Recycled     int64 // Recycled counts reuses of files.
 
 	Files      int   // Files is the current number of files.
@@ -22,9 +20,7 @@ func (j *Journal) Stats() Stats {
 	c := &j.counters
 	s := Stats{
 		Commits: c.commits.Load(), Entries: c.entries.Load(), Confirms: c.confirms.Load(),
-		BodyBytes:    c.bodyBytes.Load(),
-		WrittenBytes: c.writtenBytes.Load(), Waits: c.waits.Load(), Created: c.created.Load(),
-		Recycled: c.recycled.Load(),
+		WrittenBytes: c.writtenBytes.Load(), Waits: c.waits.Load(), Recycled: c.recycled.Load(),
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -124,12 +124,11 @@ type AllocateProducerIDs struct {
 
 // Result is the outcome of a command. The comment on each field lists the commands that set it.
 type Result struct {
-	Topic        *Topic           // CreateTopic, AddPartitions, SetConfigs, DeleteTopic
-	Group        *Group           // SetGroupConfigs
-	FirstID      batch.ProducerID // AllocateProducerIDs
-	EndID        batch.ProducerID // AllocateProducerIDs: one past the last ID
-	EpochsRaised int              // RaiseEpochs
-	Rejected     error            // set by ProposeAll if the command was rejected
+	Topic    *Topic           // CreateTopic, AddPartitions, SetConfigs, DeleteTopic
+	Group    *Group           // SetGroupConfigs
+	FirstID  batch.ProducerID // AllocateProducerIDs
+	EndID    batch.ProducerID // AllocateProducerIDs: one past the last ID
+	Rejected error            // set by ProposeAll if the command was rejected
 }
 
 // encode returns the command as JSON. Commands are rare, and a readable log helps debugging.

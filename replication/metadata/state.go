@@ -245,19 +245,17 @@ func applyDefaults(m *Image, c SetDefaults) (*Image, Result, error) {
 func applyRaise(m *Image, c RaiseEpochs) (*Image, Result, error) {
 	next := m.clone()
 	next.starts++
-	raised := 0
 	for old := range m.EachTopic() {
 		t := *old
 		t.Partitions = slices.Clone(old.Partitions)
 		for i := range t.Partitions {
 			if t.Partitions[i].Leader == c.Node {
 				t.Partitions[i].LeaderEpoch++
-				raised++
 			}
 		}
 		next.put(&t)
 	}
-	return next, Result{EpochsRaised: raised}, nil
+	return next, Result{}, nil
 }
 
 func applyAllocateProducerIDs(m *Image, c AllocateProducerIDs) (*Image, Result, error) {

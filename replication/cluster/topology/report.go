@@ -103,7 +103,7 @@ func (r *Report) Hung() (nodes []int32) {
 
 // Stats counts partitions by health. A partition can appear in several counts.
 type Stats struct {
-	All, UnderReplicated, UnderMinimum, AtRisk, Leaderless, WithoutQuorum int
+	All, UnderReplicated, UnderMinimum, AtRisk, Leaderless int
 	// Unwritable counts the partitions with a lasting Problem.
 	Unwritable int
 }
@@ -139,9 +139,6 @@ func (t *Stats) add(g *GroupReport) {
 	}
 	if g.Problem.IsLasting() {
 		t.Unwritable += g.Problem.Partitions
-	}
-	if g.LacksQuorum {
-		t.WithoutQuorum += g.Partitions
 	}
 }
 

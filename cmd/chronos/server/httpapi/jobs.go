@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -71,9 +70,6 @@ type DeadLetter struct {
 	Message     string       `json:"message"`
 	Unconfirmed bool         `json:"unconfirmed,omitempty"`
 }
-
-// Ref returns the value of the query parameter dead_letter.
-func (d *DeadLetter) Ref() string { return fmt.Sprintf("%d.%d", d.Partition, d.Offset) }
 
 // JobPage is one page of a list of jobs.
 type JobPage struct {
