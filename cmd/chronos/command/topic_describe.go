@@ -232,9 +232,5 @@ func printTopic(p *output.Printer, d *topicDescribed) error {
 }
 
 func nodesCell(nodes []int32) string {
-	cells := make([]string, len(nodes))
-	for i, node := range nodes {
-		cells[i] = output.NodeCell(node)
-	}
-	return cmp.Or(strings.Join(cells, ","), "-")
+	return cmp.Or(strings.ReplaceAll(output.NodeList(nodes), " ", ""), "-")
 }

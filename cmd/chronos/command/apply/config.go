@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/yamlfile"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -77,7 +78,7 @@ func (r *reader) configText(f field) (_ string, ok bool) {
 	}
 	var items []string
 	for _, item := range f.value.Content {
-		text, ok := r.text(field{f.key, f.line, resolved(item)})
+		text, ok := r.text(field{f.key, f.line, yamlfile.Target(item)})
 		if !ok {
 			return "", false
 		}
@@ -126,7 +127,7 @@ func (r *reader) pairs(section field, example string, fold func(string) string) 
 		}
 	} else {
 		for _, item := range section.value.Content {
-			name, value, ok := strings.Cut(resolved(item).Value, "=")
+			name, value, ok := strings.Cut(yamlfile.Target(item).Value, "=")
 			name = fold(strings.TrimSpace(name))
 			if !ok {
 				r.add(item.Line, `want name=value, or "name: value" without a dash before it`)

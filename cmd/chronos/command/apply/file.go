@@ -156,8 +156,8 @@ func (r *reader) resource(item *yaml.Node, isQueue bool) {
 		s.keys = slices.Concat([]string{"name", "config", "group-config"}, usage.FlagNames(flags))
 		s.keys = slices.DeleteFunc(s.keys, func(key string) bool { return key == "dry-run" })
 	}
-	fields := []field{{"name", item.Line, resolved(item)}} // A name alone is an entry too.
-	if resolved(item).Kind != yaml.ScalarNode {
+	fields := []field{{"name", item.Line, yamlfile.Target(item)}} // A name alone is an entry too.
+	if yamlfile.Target(item).Kind != yaml.ScalarNode {
 		fields = r.fields(item, "name", usage.FoldName)
 	}
 	var topicConfigs, groupConfigs map[string]string
@@ -261,13 +261,6 @@ type field struct {
 	value *yaml.Node
 }
 
-func resolved(node *yaml.Node) *yaml.Node {
-	if node.Kind == yaml.AliasNode {
-		return node.Alias
-	}
-	return node
-}
-
 func isNull(node *yaml.Node) bool { return node.Kind == yaml.ScalarNode && node.Tag == "!!null" }
 
 // fields returns the keys of a mapping, with those that "<<" merges into it. examples names keys
@@ -278,7 +271,7 @@ func (r *reader) fields(node *yaml.Node, examples string, fold func(string) stri
 	var visit func(*yaml.Node)
 	visit = func(node *yaml.Node) {
 		line := node.Line
-		if node = resolved(node); isSeen[node] {
+		if node = yamlfile.Target(node); isSeen[node] {
 			return
 		}
 		isSeen[node] = true
@@ -289,7 +282,7 @@ func (r *reader) fields(node *yaml.Node, examples string, fold func(string) stri
 		var merged []*yaml.Node
 		lines := map[string]int{}
 		for pair := range slices.Chunk(node.Content, 2) {
-			f := field{fold(resolved(pair[0]).Value), pair[0].Line, resolved(pair[1])}
+			f := field{fold(yamlfile.Target(pair[0]).Value), pair[0].Line, yamlfile.Target(pair[1])}
 			switch {
 			case f.key == "<<" && f.value.Kind == yaml.SequenceNode:
 				merged = append(merged, f.value.Content...)

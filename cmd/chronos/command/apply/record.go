@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/yamlfile"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -69,7 +70,7 @@ func (r *reader) record(item *yaml.Node) {
 			r.option(one, f)
 		}
 	}
-	if resolved(item).Kind != yaml.MappingNode {
+	if yamlfile.Target(item).Kind != yaml.MappingNode {
 		return
 	}
 	for _, key := range []string{"id", "topic"} {

@@ -6,6 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 const removeHelp = `Copy all replicas of some brokers to the other brokers, and then remove them.
@@ -39,7 +40,7 @@ func (s *starter) newRemove() *cobra.Command {
 				return httpapi.RemoveRequest{Brokers: nodes, Confirmation: how}
 			}
 			if !yes {
-				o.question = "Remove " + nameBrokers(nodes) + " permanently?"
+				o.question = "Remove " + topology.NameBrokers(nodes) + " permanently?"
 			}
 			return s.start(cmd, o)
 		},

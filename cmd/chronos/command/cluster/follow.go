@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 const operationsPath = "/v1/cluster/operations"
@@ -108,7 +109,7 @@ func roughly(ms int64) string {
 func doneText(o *operations.Progress) string {
 	text := fmt.Sprintf("operation %d is done after %s", o.ID, roughly(o.EndedMs-o.StartedMs))
 	if len(o.Brokers) > 0 {
-		text += "; removed " + nameBrokers(o.Brokers)
+		text += "; removed " + topology.NameBrokers(o.Brokers)
 	}
 	return text
 }

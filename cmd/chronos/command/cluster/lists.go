@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -70,7 +71,7 @@ type listUse struct {
 
 func (f *listFlags) add(target *[]int32, name, shorthand, help string) {
 	f.cmd.Flags().VarP(&flagvalue.Value[[]int32]{
-		Target: new([]int32), Kind: "list", Format: nodeList,
+		Target: new([]int32), Kind: "list", Format: output.NodeList,
 		Parse: func(text string) ([]int32, error) {
 			numbers, err := parseList(text)
 			if err == nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 const (
@@ -44,7 +45,7 @@ func printPlan(p *output.Printer, plan *operations.Plan) error {
 	text := fmt.Sprintf("%s, %s to copy", output.CountOf(int64(len(plan.Moves)), "move"),
 		flagvalue.RoundedSize(plan.Bytes))
 	if len(plan.Brokers) > 0 {
-		text += ", then remove " + nameBrokers(plan.Brokers)
+		text += ", then remove " + topology.NameBrokers(plan.Brokers)
 	}
 	return p.Result(nil, "plan: %s", text)
 }
@@ -76,13 +77,6 @@ func moveRows(moves []operations.Move) [][]string {
 	return rows
 }
 
-func nameBrokers(nodes []int32) string {
-	if len(nodes) == 1 {
-		return "broker " + nodeList(nodes)
-	}
-	return "brokers " + nodeList(nodes)
-}
-
 func groupCell(group uint32) string {
 	if group == 0 {
 		return "metadata"
@@ -91,7 +85,7 @@ func groupCell(group uint32) string {
 }
 
 // replicasCell formats a list of replicas as --to takes it.
-func replicasCell(nodes []int32) string { return strings.ReplaceAll(nodeList(nodes), " ", "") }
+func replicasCell(ids []int32) string { return strings.ReplaceAll(output.NodeList(ids), " ", "") }
 
 // partitionNames formats the first partitions of a set that has count of them.
 func partitionNames(first []operations.Partition, count int) string {

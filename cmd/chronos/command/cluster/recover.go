@@ -45,7 +45,7 @@ At a terminal it asks for confirmation. Elsewhere --accept-loss or --yes confirm
 // lostFlag adds --lost, which may be repeated.
 func lostFlag(cmd *cobra.Command, lost *[]int32) {
 	cmd.Flags().Var(&flagvalue.Value[[]int32]{
-		Target: lost, Kind: "ids", Format: nodeList,
+		Target: lost, Kind: "ids", Format: output.NodeList,
 		Parse: func(text string) ([]int32, error) {
 			nodes := slices.Clone(*lost)
 			for word := range strings.SplitSeq(text, ",") {
@@ -59,14 +59,6 @@ func lostFlag(cmd *cobra.Command, lost *[]int32) {
 		},
 	}, "lost", "node IDs of the permanently lost brokers, such as 2,3")
 	usage.MarkRepeatable(cmd.Flags(), "lost")
-}
-
-func nodeList(nodes []int32) string {
-	words := make([]string, len(nodes))
-	for i, node := range nodes {
-		words[i] = output.NodeCell(node)
-	}
-	return strings.Join(words, ", ")
 }
 
 func newUpgrade(s *remote.Command) *cobra.Command {
@@ -110,7 +102,7 @@ func printUpgradePlan(p *output.Printer, u httpapi.Upgraded, lost []int32) error
 		text = fmt.Sprintf("the cluster is at feature level %d", u.To)
 	}
 	if len(lost) > 0 {
-		text += "\nwould remove brokers: " + nodeList(lost)
+		text += "\nwould remove brokers: " + output.NodeList(lost)
 	}
 	return p.Result(upgradePlan{true, u, lost}, "%s\n%s", text, commonflag.NothingChanged)
 }
@@ -215,9 +207,9 @@ func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {
 	if p.JSON {
 		return p.Object(plan)
 	}
-	summary := [][]string{{"surviving brokers", nodeList(plan.Survivors)}}
+	summary := [][]string{{"surviving brokers", output.NodeList(plan.Survivors)}}
 	if len(plan.Lost) > 0 {
-		summary = append(summary, []string{"brokers to remove", nodeList(plan.Lost)})
+		summary = append(summary, []string{"brokers to remove", output.NodeList(plan.Lost)})
 	}
 	groups := [][]string{{"GROUP", "RESTARTS FROM", "PARTITIONS", "REBUILT ON", "ACKNOWLEDGED WRITES"}}
 	partitions := [][]string{{"TOPIC", "PARTITION", "GROUP", "END OFFSET", "STAGING END", "NOTE"}}
@@ -262,7 +254,7 @@ func groupRecoveryRow(g httpapi.GroupRecovery) []string {
 		row[0], row[2] = "metadata", "-"
 	}
 	if len(g.Rebuilt) > 0 {
-		row[3] = nodeList(g.Rebuilt)
+		row[3] = output.NodeList(g.Rebuilt)
 	}
 	if g.MayLose {
 		row[4] = "the newest may be lost"

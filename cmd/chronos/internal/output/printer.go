@@ -146,6 +146,15 @@ func NodeCell(node int32) string {
 	return strconv.Itoa(int(node))
 }
 
+// NodeList formats node IDs as "1, 2".
+func NodeList(nodes []int32) string {
+	cells := make([]string, len(nodes))
+	for i, node := range nodes {
+		cells[i] = NodeCell(node)
+	}
+	return strings.Join(cells, ", ")
+}
+
 // Visible formats client data so that it cannot control the terminal, quoting it if necessary. The
 // data is given either as text or in base64. The result is empty if both are nil.
 func Visible(text, base64 *string) string {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -38,19 +37,7 @@ type headerJSON struct {
 	NameBase64  *string `json:"name_base64,omitempty"`
 }
 
-// textOrBase64 returns p as text if it is valid UTF-8, and in base64 otherwise. Both results are
-// nil if p is nil.
-func textOrBase64(p []byte) (text, coded *string) {
-	if p == nil {
-		return nil, nil
-	}
-	if utf8.Valid(p) {
-		return new(string(p)), nil
-	}
-	return nil, new(base64.StdEncoding.EncodeToString(p))
-}
-
-// fieldBytes is the inverse of textOrBase64. The parameter name is the field's name for errors.
+// fieldBytes is the inverse of strictjson.TextOrBase64. name is the field's name for errors.
 func fieldBytes(name string, text, coded *string) ([]byte, error) {
 	switch {
 	case text != nil && coded != nil:
@@ -73,12 +60,12 @@ func AppendJSON(line []byte, r *kgo.Record) []byte {
 		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset,
 		TimestampMs: new(r.Timestamp.UnixMilli()),
 	}
-	c.Key, c.KeyBase64 = textOrBase64(r.Key)
-	c.Value, c.ValueBase64 = textOrBase64(r.Value)
+	c.Key, c.KeyBase64 = strictjson.TextOrBase64(r.Key)
+	c.Value, c.ValueBase64 = strictjson.TextOrBase64(r.Value)
 	for _, h := range r.Headers {
 		one := headerJSON{Name: &h.Key}
-		_, one.NameBase64 = textOrBase64([]byte(h.Key))
-		one.Value, one.ValueBase64 = textOrBase64(h.Value)
+		_, one.NameBase64 = strictjson.TextOrBase64([]byte(h.Key))
+		one.Value, one.ValueBase64 = strictjson.TextOrBase64(h.Value)
 		c.Headers = append(c.Headers, one)
 	}
 	text, err := json.Marshal(c)

@@ -2,6 +2,7 @@ package strictjson
 
 import (
 	"bytes"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -162,4 +163,17 @@ func Compact(value []byte) []byte {
 	compact := jsontext.Value(bytes.Clone(value))
 	_ = compact.Compact() // It keeps escapes and repeated names.
 	return compact
+}
+
+// TextOrBase64 encodes p for a pair of fields such as key and key_base64, because a JSON string
+// holds only Unicode. Both are nil if p is nil.
+func TextOrBase64(p []byte) (text, encoded *string) {
+	switch {
+	case p == nil:
+		return nil, nil
+	case utf8.Valid(p):
+		return new(string(p)), nil
+	default:
+		return nil, new(base64.StdEncoding.EncodeToString(p))
+	}
 }

@@ -135,3 +135,11 @@ func explain(line, cause string) string {
 			`that contains ": " or begins with one of * & @ % { [`
 	}
 }
+
+// Target returns the node for which an alias stands, and any other node unchanged.
+func Target(node *yaml.Node) *yaml.Node {
+	if node.Kind == yaml.AliasNode {
+		return node.Alias
+	}
+	return node
+}

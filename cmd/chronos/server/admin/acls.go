@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/accounts"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -118,7 +119,7 @@ func (c *Client) ACLs(ctx context.Context, q Query) (ACLPage, error) {
 	}).page(q)
 	page := ACLPage{[]ACL{}, next}
 	for _, r := range rules {
-		_, encoded := textOrBase64([]byte(r.Name))
+		_, encoded := strictjson.TextOrBase64([]byte(r.Name))
 		page.ACLs = append(page.ACLs, ACL{
 			r.Principal, r.Host, r.Permission.String(), r.Operation.String(), r.Type.String(), r.Name,
 			r.Pattern.String(), encoded,

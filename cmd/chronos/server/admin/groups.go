@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -36,7 +37,7 @@ type GroupHead struct {
 }
 
 func headOf(id, state, groupType string) GroupHead {
-	text, encoded := textOrBase64(append([]byte{}, id...))
+	text, encoded := strictjson.TextOrBase64(append([]byte{}, id...))
 	return GroupHead{text, encoded, state, groupType}
 }
 

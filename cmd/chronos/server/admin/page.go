@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sort"
 	"strings"
-	"unicode/utf8"
 )
 
 // cursorKeyBytesMax limits the part of a sort key that a cursor holds. A group ID can be longer
@@ -79,16 +78,4 @@ func (l list[T]) bounds(q Query) (from, to int, _ error) {
 func (l list[T]) page(q Query) (items []T, next string, _ error) {
 	from, to, err := l.bounds(q)
 	return l.items[from:to], l.cursorAt(to), err
-}
-
-// textOrBase64 encodes p for a pair of fields such as key and key_base64. Both are nil for null.
-func textOrBase64(p []byte) (text, encoded *string) {
-	switch {
-	case p == nil:
-		return nil, nil
-	case utf8.Valid(p):
-		return new(string(p)), nil
-	default:
-		return nil, new(base64.StdEncoding.EncodeToString(p))
-	}
 }

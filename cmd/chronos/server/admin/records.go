@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -64,10 +65,10 @@ func logRecordOf(r *scanned) LogRecord {
 		Partition: r.Index, Offset: r.Offset, TimestampMs: r.Timestamp, Bytes: r.Bytes,
 		Truncated: r.IsCut,
 	}
-	out.Key, out.KeyBase64 = textOrBase64(r.Key)
-	out.Value, out.ValueBase64 = textOrBase64(r.Value)
+	out.Key, out.KeyBase64 = strictjson.TextOrBase64(r.Key)
+	out.Value, out.ValueBase64 = strictjson.TextOrBase64(r.Value)
 	for _, h := range r.Headers {
-		text, encoded := textOrBase64(h.Value)
+		text, encoded := strictjson.TextOrBase64(h.Value)
 		out.Headers = append(out.Headers, RecordHeader{h.Key, text, encoded})
 	}
 	return out

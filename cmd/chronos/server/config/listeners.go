@@ -46,7 +46,7 @@ func (l Listener) Flag() string {
 // IsLoopback reports whether the host of addr is "localhost" or a loopback address.
 func IsLoopback(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
-	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+	return flagvalue.IsLoopback(host)
 }
 
 // addressOrOff returns a value for host:port or the word Off.

@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/yamlfile"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 )
@@ -90,13 +91,13 @@ func issuerEntries(list *yaml.Node) (entries []map[string]string, _ error) {
 		return nil, errors.New("want " + issuersWant)
 	}
 	for _, node := range list.Content {
-		if node = resolved(node); node.Kind != yaml.MappingNode {
+		if node = yamlfile.Target(node); node.Kind != yaml.MappingNode {
 			return nil, errors.New("want " + issuersWant)
 		}
 		entry := map[string]string{}
 		for pair := range slices.Chunk(node.Content, 2) {
 			key := strings.TrimPrefix(pair[0].Value, oauthFlagPrefix)
-			text, ok := commaSeparated(resolved(pair[1]))
+			text, ok := commaSeparated(yamlfile.Target(pair[1]))
 			if _, isRepeated := entry[key]; isRepeated || !ok {
 				return nil, fmt.Errorf("%q must appear once in an entry, with a value or a list", key)
 			}

@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/yamlfile"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -55,7 +56,7 @@ type item struct {
 func (o *origins) applyValue(path string, key, value *yaml.Node) error {
 	flag := o.flags.Lookup(key.Value)
 	c, isCollection := collections[flag.Value.Type()]
-	if value = resolved(value); flag.Value.Type() == issuersKind && !isScalar(value) {
+	if value = yamlfile.Target(value); flag.Value.Type() == issuersKind && !isScalar(value) {
 		var err error
 		if value, err = issuersAsScalar(value); err != nil {
 			return usage.Errorf("%s:%d: key %q: %v", path, key.Line, key.Value, err)
@@ -102,7 +103,7 @@ func (c collection) items(node *yaml.Node) (items []item, bad *yaml.Node) {
 		return c.entries(node)
 	}
 	for _, element := range node.Content {
-		if element = resolved(element); isScalar(element) {
+		if element = yamlfile.Target(element); isScalar(element) {
 			items = append(items, item{element.Value, element.Line})
 			continue
 		}
@@ -122,7 +123,7 @@ func (c collection) entries(node *yaml.Node) (items []item, bad *yaml.Node) {
 	}
 	for i := 0; i+1 < len(node.Content); i += 2 {
 		key := node.Content[i]
-		text, ok := commaSeparated(resolved(node.Content[i+1]))
+		text, ok := commaSeparated(yamlfile.Target(node.Content[i+1]))
 		if !ok || !isScalar(key) {
 			return nil, key
 		}
@@ -160,11 +161,3 @@ func joinItems(items []item, separator string) string {
 }
 
 func isScalar(node *yaml.Node) bool { return node.Kind == yaml.ScalarNode && node.Tag != "!!null" }
-
-// resolved returns the node that an alias refers to, or node itself.
-func resolved(node *yaml.Node) *yaml.Node {
-	if node.Kind == yaml.AliasNode {
-		return node.Alias
-	}
-	return node
-}

@@ -2,7 +2,8 @@ package httpapi
 
 import (
 	"encoding/base64"
-	"unicode/utf8"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 )
 
 // Octets represents arbitrary bytes in JSON, as Text if they are valid UTF-8 and as Base64
@@ -14,16 +15,8 @@ type Octets struct {
 
 // octetsOf encodes p as text or base64.
 func octetsOf(p []byte) Octets {
-	switch {
-	case p == nil:
-		return Octets{}
-	case utf8.Valid(p):
-		text := string(p)
-		return Octets{Text: &text}
-	default:
-		text := base64.StdEncoding.EncodeToString(p)
-		return Octets{Base64: &text}
-	}
+	text, encoded := strictjson.TextOrBase64(p)
+	return Octets{text, encoded}
 }
 
 // Bytes decodes the value, and returns nil for null. name is the field name for error messages.
