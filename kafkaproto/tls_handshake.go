@@ -86,8 +86,7 @@ func (c *conn) handshake() error {
 	go func() { result <- guard(c.tls.conn.Handshake) }()
 	err := <-result
 	socket.login.releaseCPU()
-	var notTLS tls.RecordHeaderError
-	if errors.As(err, &notTLS) && notTLS.Conn != nil {
+	if notTLS, ok := errors.AsType[tls.RecordHeaderError](err); ok && notTLS.Conn != nil {
 		return fmt.Errorf("%w: the client does not use TLS; set security.protocol=%s", errHandshake,
 			c.listener.Protocol.KafkaName())
 	}

@@ -61,8 +61,7 @@ func (c *cursor) next() (h batch.Batch, at boundary, ok bool, err error) {
 // fail wraps err in a CorruptError, unless it is an I/O error, which says nothing about the stored
 // bytes.
 func (c *cursor) fail(err error) error {
-	var ioErr *readError
-	if errors.As(err, &ioErr) {
+	if errors.As(err, new(*readError)) {
 		return err
 	}
 	return c.seg.corrupt(c.at.pos, err)

@@ -58,8 +58,7 @@ func holdsRef(s *segment, e journal.Entry) (bool, error) {
 		if errors.Is(err, io.EOF) {
 			return (sum == e.Digest || e.Kind == journal.Shared) && next == Offset(e.End), nil
 		}
-		var ioErr *readError
-		if errors.As(err, &ioErr) {
+		if errors.As(err, new(*readError)) {
 			return false, err
 		}
 		if err != nil || batch.CheckStored(b) != nil || b.BaseOffset() < next {

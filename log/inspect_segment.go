@@ -94,8 +94,7 @@ func (w *segmentWalker) step() (more bool, err error) {
 	case errors.Is(err, io.EOF):
 		return false, nil
 	}
-	var ioErr *readError
-	if errors.As(err, &ioErr) {
+	if errors.As(err, new(*readError)) {
 		return w.skipCorruption(at, err)
 	}
 	// Zeros in an extent are not a tail: a shared file has lost those bytes.

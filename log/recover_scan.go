@@ -214,8 +214,7 @@ var errBeyondFlushed = errors.New("the data is beyond the recorded flushed offse
 // zeros remain, the segment has ended normally, because padding or a crash can extend a file with
 // zeros. Otherwise stop is returned as corruption.
 func (r *recovery) classify(s *segment, f vfs.LogFile, stop error) (corruption, err error) {
-	var ioErr *readError
-	if errors.As(stop, &ioErr) {
+	if errors.As(stop, new(*readError)) {
 		return nil, stop
 	}
 	zero, err := onlyZeros(s, f, s.size.Load())

@@ -174,8 +174,7 @@ func (l *Log) pinAt(o Offset) (s *segment, at boundary, end Offset, err error) {
 
 // scanError wraps err in a CorruptError for position pos, unless it is an I/O error.
 func scanError(s *segment, pos int64, err error) error {
-	var ioErr *readError
-	if errors.As(err, &ioErr) {
+	if errors.As(err, new(*readError)) {
 		return err
 	}
 	if errors.Is(err, io.EOF) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -81,7 +82,7 @@ type ownTicket struct {
 	Ticket
 	drawnAt, wantedAt time.Duration
 	// changed is nil unless the ticket is for a reservation, and then wakes its reserveLoop.
-	changed               chan struct{}
+	changed               task.Signal
 	answered              chan struct{} // closed at the first verdicts
 	wasRefused, isGranted bool
 	isInUse               bool          // a fetch is between its Poll and its Finish
@@ -92,10 +93,7 @@ func (t *ownTicket) isReservation() bool { return t != nil && t.changed != nil }
 
 func (t *ownTicket) signal() {
 	if t.isReservation() {
-		select {
-		case t.changed <- struct{}{}:
-		default:
-		}
+		t.changed.Notify()
 	}
 }
 
@@ -204,7 +202,7 @@ func (g *group) drawTicketLocked(s *session, at ledger.Moment) {
 // channel that is closed at their first verdicts.
 func (g *group) startReservationLocked(s *session) <-chan struct{} {
 	own := s.ticket
-	own.changed, own.answered, own.until = make(chan struct{}, 1), make(chan struct{}), math.MaxInt64
+	own.changed, own.answered, own.until = task.NewSignal(), make(chan struct{}), math.MaxInt64
 	g.d.tasks.Go(func() { g.reserveLoop(s, own) })
 	return own.answered
 }

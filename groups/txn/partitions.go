@@ -41,12 +41,7 @@ func (s partitionSet) has(tp TopicPartition) bool {
 }
 
 func (s partitionSet) hasAll(all []TopicPartition) bool {
-	for _, tp := range all {
-		if !s.has(tp) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(all, func(tp TopicPartition) bool { return !s.has(tp) })
 }
 
 // bytes returns the set's memory usage. The partitions of a topic share one name string.

@@ -290,12 +290,10 @@ func codeOf(err error) int16 {
 }
 
 func kafkaError(err error) *kerr.Error {
-	var r *refusal
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*refusal](err); ok {
 		return r.kafka
 	}
-	var control *batch.ControlError
-	if errors.As(err, &control) {
+	if errors.As(err, new(*batch.ControlError)) {
 		return kerr.InvalidRecord
 	}
 	if at := mappedAt(err); at < len(mappings) {

@@ -132,10 +132,6 @@ func Sanitize(s string, bytesMax int) string {
 }
 
 func isPrintable(s string) bool {
-	for _, r := range s {
-		if r == utf8.RuneError || !unicode.IsPrint(r) {
-			return false
-		}
-	}
-	return true
+	isOther := func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
+	return !strings.ContainsFunc(s, isOther)
 }

@@ -1,5 +1,7 @@
 package vfs
 
+import "maps"
+
 // nameOp is one unsynced operation on directory entries: a link, an unlink, or a rename, which does
 // both and is atomic in a power cut. Crash.mu guards its fields.
 type nameOp struct {
@@ -62,9 +64,7 @@ func (t cutTables) set(dir *inode, name string, to *inode) {
 	names, ok := t[dir]
 	if !ok {
 		names = make(map[string]*inode, len(dir.durableNames)+1)
-		for k, v := range dir.durableNames {
-			names[k] = v
-		}
+		maps.Copy(names, dir.durableNames)
 		t[dir] = names
 	}
 	if to == nil {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
@@ -74,11 +75,9 @@ type joinAttempt struct {
 func (b *Broker) recordJoinAttempt(joiner *metadata.Broker) {
 	b.contacts.mu.Lock()
 	defer b.contacts.mu.Unlock()
-	for other, last := range b.contacts.joinAttempts {
-		if b.now() >= last.at+topology.SilenceTicks {
-			delete(b.contacts.joinAttempts, other)
-		}
-	}
+	maps.DeleteFunc(b.contacts.joinAttempts, func(_ int32, last joinAttempt) bool {
+		return b.now() >= last.at+topology.SilenceTicks
+	})
 	if b.contacts.joinAttempts == nil {
 		b.contacts.joinAttempts = map[int32]joinAttempt{}
 	}

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"maps"
 	"slices"
 
 	"go.uber.org/zap"
@@ -52,11 +53,9 @@ func (g *Group) peer(id MemberID) *peer {
 		return p
 	}
 	if len(g.peers) >= peersMax {
-		for other := range g.peers {
-			if !g.marks.applied.has(other) {
-				delete(g.peers, other)
-			}
-		}
+		maps.DeleteFunc(g.peers, func(other MemberID, _ *peer) bool {
+			return !g.marks.applied.has(other)
+		})
 	}
 	g.peers[id] = &peer{}
 	return g.peers[id]

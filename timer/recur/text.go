@@ -132,12 +132,7 @@ func isName(s string) bool {
 
 // isNumber reports whether s is one or two digits.
 func isNumber(s string) bool {
-	for _, c := range s {
-		if c < '0' || c > '9' {
-			return false
-		}
-	}
-	return len(s) == 1 || len(s) == 2
+	return (len(s) == 1 || len(s) == 2) && strings.Trim(s, "0123456789") == ""
 }
 
 // parserMessage returns the parser's error text, truncated. The text quotes at most one item of the

@@ -336,8 +336,7 @@ func (s *Server) checkDataDirLock() error {
 		return nil // There is no lock file, and this check must not create one.
 	}
 	lock, err := vfs.LockDir(s.o.FS, dir, vfs.Holder{Pid: os.Getpid(), Started: s.clock.Now()})
-	var held *vfs.HeldError
-	if errors.As(err, &held) {
+	if errors.As(err, new(*vfs.HeldError)) {
 		return s.dataDirError(err)
 	}
 	if err == nil {

@@ -59,8 +59,7 @@ func FlagError(flags *pflag.FlagSet, err error) error {
 
 // PlainCause returns the error of a flag value's Set method without pflag's wrapper.
 func PlainCause(err error) error {
-	var invalid *pflag.InvalidValueError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		return invalid.Unwrap()
 	}
 	return err

@@ -146,8 +146,7 @@ func (r *run) listOffsets(
 		if !r.temporary && errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return nil, errors.New("the topic does not exist; create it, or omit --topic")
 		}
-		var shards *kadm.ShardErrors
-		if errors.As(err, &shards) && len(shards.Errs) > 0 {
+		if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 {
 			err = shards.Errs[0].Err
 		}
 		if !kerr.IsRetriable(err) || !r.pause(ctx) {

@@ -53,8 +53,7 @@ const (
 
 // isPermanent reports whether another poll would fail in the same way.
 func isPermanent(err error) bool {
-	var usageErr *usage.Error
-	return errors.As(err, &usageErr) || remote.IsAccessError(err)
+	return errors.As(err, new(*usage.Error)) || remote.IsAccessError(err)
 }
 
 // pollCluster fetches the state of the cluster.

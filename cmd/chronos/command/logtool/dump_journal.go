@@ -32,8 +32,7 @@ func (d *dumper) journal(dir, only string) error {
 // handleJournalError handles the error that ended the reading of a journal. It prints corruption as
 // a finding, ignores errDumpLimit and returns any other error.
 func (d *dumper) handleJournalError(err error) error {
-	var corrupt *journal.CorruptError
-	if errors.As(err, &corrupt) {
+	if corrupt, ok := errors.AsType[*journal.CorruptError](err); ok {
 		return d.finding(log.Finding{
 			Severity: log.SeverityCorrupt, File: corrupt.File, Position: corrupt.Position, Err: corrupt.Err,
 		})

@@ -269,8 +269,7 @@ func (r *redrive) step(ctx context.Context) error {
 	r.body.Limit, r.body.Until = new(int(count)), r.sum.Until
 	a := &httpapi.Redriven{}
 	err := r.Client().Call(context.WithoutCancel(ctx), "POST", r.path, r.body, a)
-	var problem *httpapi.Problem
-	if errors.As(err, &problem) && problem.Redriven != nil {
+	if problem, ok := errors.AsType[*httpapi.Problem](err); ok && problem.Redriven != nil {
 		a = problem.Redriven
 	} else if err != nil {
 		return err

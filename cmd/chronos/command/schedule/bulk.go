@@ -163,8 +163,7 @@ func (m *bulkOperation) run(ctx context.Context) error {
 	for {
 		var a httpapi.BulkResponse
 		err := m.client.Call(ctx, "POST", m.path, m.body, &a)
-		var p *httpapi.Problem
-		if errors.As(err, &p) && p.Progress != nil {
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Progress != nil {
 			m.sum.add(*p.Progress)
 		}
 		if err != nil && ctx.Err() != nil {

@@ -328,8 +328,7 @@ func (e *endpoint) readError(err error) error {
 
 // cause strips the method and URL that package http adds to an error.
 func cause(err error) error {
-	var wrapped *url.Error
-	if errors.As(err, &wrapped) {
+	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		return wrapped.Err
 	}
 	return err
