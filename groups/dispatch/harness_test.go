@@ -40,6 +40,8 @@ type harness struct {
 	// These options take effect at the next start of a node.
 	sessionsOf    func(string) int64
 	chargeLetters func(string, int) time.Duration
+	// sessionTimeout, unless it is 0, takes effect at the next heartbeat.
+	sessionTimeout atomic.Int64
 
 	t          *testing.T
 	clock      bubbleClock
@@ -152,7 +154,9 @@ func (w *harness) openCoordinator() {
 	w.coordinator = must(groups.Open(groups.Options{
 		Partitions: 1, Clock: w.clock, Topics: func() consumer.Topics { return oneTopic{w.partitions} },
 		OpenLog: func(int32) (coordinator.Log, error) { return w.log, nil },
-		ShareOf: func(string) share.Options { return share.Options{SessionTimeout: 1000 * time.Hour, MaxSize: 1} },
+		ShareOf: func(string) share.Options {
+			return share.Options{SessionTimeout: cmp.Or(time.Duration(w.sessionTimeout.Load()), 1000*time.Hour), MaxSize: 1}
+		},
 	}))
 	<-w.coordinator.Ready()
 }

@@ -244,7 +244,15 @@ func TestAClosedConnectionAndItsLocks(t *testing.T) {
 			w.advance(time.Hour)
 			w.wantJob(ledger.JobReady, "time limit")
 		}},
-		"the worker has died": {time.Minute, func(w *harness, _ *member) {
+		"the heartbeats stop": {time.Minute, func(w *harness, _ *member) {
+			w.sessionTimeout.Store(int64(45 * time.Second))
+			w.heartbeat(share.JoinEpoch)
+			w.advance(44 * time.Second)
+			w.wantJob(ledger.JobAcquired, "")
+			w.advance(8 * time.Second)
+			w.wantJob(ledger.JobReady, "")
+		}},
+		"the worker has left": {time.Minute, func(w *harness, _ *member) {
 			w.heartbeat(share.LeaveEpoch)
 			w.advance(6 * time.Second)
 			w.wantJob(ledger.JobReady, "")
