@@ -26,8 +26,10 @@ func (n *node) tendFor(d time.Duration) {
 	n.t.Helper()
 	n.tend()
 	for range d / (12 * time.Hour) {
-		n.advance(12 * time.Hour)
-		n.tend()
+		for _, hours := range []time.Duration{1, 10, 1} { // Some work follows other work by an hour.
+			n.advance(hours * time.Hour)
+			n.tend()
+		}
 	}
 }
 
@@ -125,7 +127,30 @@ func TestAFewFinishedRecordsLeaveSealedSegmentsAndSortedCopies(t *testing.T) {
 	}
 }
 
-// One follower seals its last segment before the leader's pass, and the other one after it.
+func TestIDsThatMustStayCauseNoDailyPass(t *testing.T) {
+	n := startQueued(t, 1)
+	n.sendAcked(0, "dead", dueNow, "chronos-schedule-id=dead-id", "chronos-message-id=m")
+	n.sendAcked(0, "", "chronos-schedule-cancel=dead-id")
+	_, err := n.part().PinJobs(t.Context(), []string{"dead-id"})
+	n.noError(err)
+	n.setReplays(0)
+	n.tendFor(10 * day)
+	staged := partition.NewProbe(n.part()).Log(progress.Staging)
+	end := staged.End()
+	n.tendFor(3 * day)
+	if staged.End() != end {
+		t.Error("a staging log with only needed IDs was cleaned again")
+	}
+	n.wantVoid("dead")
+
+	_, err = n.part().DeleteRecords(t.Context(), partition.BeforeHighWatermark)
+	n.noError(err)
+	n.setReplays(1)
+	n.tendFor(day)
+	n.wantOnDisk([]string{"dead-id"})
+}
+
+// One follower checks its log before the leader, and the other one after it.
 func TestFinishedRecordsLeaveEveryReplicaOfAnIdleStagingLog(t *testing.T) {
 	c := startTrioWith(t, 1, TopicSpec{Partitions: 1, Configs: map[string]string{metadata.ConfigScheduleHistory: "0"}})
 	c.leader.finishSecrets()
@@ -141,12 +166,23 @@ func TestFinishedRecordsLeaveEveryReplicaOfAnIdleStagingLog(t *testing.T) {
 	}
 	tendAll()
 	c.leader.advance(time.Hour)
+	tendAll()
+	c.leader.advance(59 * time.Minute)
+	tendAll()
+	for _, n := range order { // A follower that was away for this long could still catch up.
+		if l := partition.NewProbe(n.part()).Log(progress.Staging); max(l.Start(), l.GapsBelow()) > 0 {
+			t.Fatalf("node %d has cleaned batches that are less than an hour old", n.NodeID())
+		}
+	}
+	c.leader.advance(time.Minute)
 	erased := tendAll()
 	end := partition.NewProbe(c.leader.part()).Log(progress.Staging).End()
 	for _, n := range order {
 		n.wantOnDisk(secrets, "pending-value")
 	}
 	c.leader.advance(2 * day)
+	tendAll()
+	c.leader.advance(time.Hour)
 	if got := tendAll(); !maps.Equal(got, erased) ||
 		partition.NewProbe(c.leader.part()).Log(progress.Staging).End() != end {
 		t.Errorf("staging logs without finished records were cleaned again: %v segments after %v", got, erased)

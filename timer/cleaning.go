@@ -14,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
-	"github.com/chronosdb/chronosdb/timer/sorted"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -192,7 +191,8 @@ func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 		bound = min(bound, r.KeepFrom)
 	}
 	// A follower's segments end elsewhere than its leader's, so this range may end within one.
-	if to = min(bound, sealedTo); last.erasure.needsPass(sealedTo, to) {
+	if to = min(bound, sealedTo); last.erasure.needsPass(s.wall(), sealedTo, to) {
+		to = min(to, last.erasure.to) // A follower may still lack the later batches.
 		return to, to > s.stagingLog.Start()
 	}
 	bytes, to := s.sealedBelow(bound)
@@ -396,19 +396,24 @@ func (c *cleaner) pace(bytes int) error {
 	return c.r.Pace(bytes)
 }
 
-// run deletes and rewrites the segments.
-func (c *cleaner) run(res *CleanResult) (err error) {
+// loadExpiries determines which message IDs, archives and parts of the trail are still needed.
+func (c *cleaner) loadExpiries() (err error) {
 	c.keep.IDsAfter = math.MinInt64
 	if c.s.o.ClockTrusted() {
 		ttl := time.Duration(min(c.r.IDTTLMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		c.keep.IDsAfter = c.s.o.Clock.NowFor(ttl) - UnixMs(c.r.IDTTLMs)
 	}
 	c.keep.TrailFrom, c.keep.HasTrail, err = c.findTrail()
-	if err != nil {
-		return err
-	}
 	journal, _ := c.s.journalState()
 	c.keep.ArchivesFrom, c.firstArchive = c.s.archivesFrom(&journal), journal.FirstArchive
+	return err
+}
+
+// run deletes and rewrites the segments.
+func (c *cleaner) run(res *CleanResult) (err error) {
+	if err := c.loadExpiries(); err != nil {
+		return err
+	}
 	// A merged segment may get the end offset of an old segment. Clear the counts now, so that an
 	// interrupted pass leaves no stale counts.
 	c.previousFull, c.s.cleaning.last.full = c.s.cleaning.last.full, nil
@@ -427,14 +432,9 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 	last := &c.s.cleaning.last
 	bytes, _ := c.s.sealedBelow(c.to)
 	last.overhead, last.at, last.full = max(0, bytes-c.pendingBytes), c.s.wall(), c.full
-	isErasing := last.erasure.cleanedTo < last.erasure.to
-	if isErasing {
-		last.erasure.cleanedTo = c.to
-	}
-	last.archives = c.archives
-	c.copies.Trim(c.to, isErasing, func(r sorted.Range) int {
-		return int(c.pendingIn(log.SealedSegment{Base: r.From, End: r.To}))
-	})
+	isErasing := last.erasure.from < min(last.erasure.to, c.to)
+	last.erasure.from, last.archives = max(last.erasure.from, c.to), c.archives
+	c.copies.Trim(c.to, c.keep.Pending, isErasing)
 	c.s.wakeLoop()
 	res.Done = true
 	return c.deleteRows()

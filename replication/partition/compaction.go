@@ -190,7 +190,7 @@ func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error 
 		p.Logger().Warn("cannot tell whether the IDs of ended jobs are still needed; will retry",
 			zap.Error(err))
 	}
-	if err := s.schedule.CheckErasure(r.Pace); err != nil && !errors.Is(err, errCompactionEnded) {
+	if err := s.schedule.CheckErasure(r); err != nil && !errors.Is(err, errCompactionEnded) {
 		p.Logger().Warn("cannot look for finished records to erase; will retry", zap.Error(err))
 	}
 	clean := p.cleanSingle

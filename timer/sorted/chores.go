@@ -1,6 +1,10 @@
 package sorted
 
-import "github.com/chronosdb/chronosdb/timer/entry"
+import (
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
 
 // This file decides which files are written again: those that are broken, sparse or small.
 
@@ -12,20 +16,56 @@ const (
 	mergeGrowth = 4
 )
 
-// Trim is called when cleaning has removed the finished records below a staging offset. It deletes
-// the files without pending records, and has those written again that have lost a quarter, or
-// with isErasing any record.
-func (s *Store) Trim(below entry.Offset, isErasing bool, pendingIn func(r Range) int) {
-	s.remove(func(f *file) bool { return f.To <= below && pendingIn(f.Range) == 0 })
+// Trim is called when the log has only the pending records below a staging offset. It deletes the
+// files without pending records, and has those written again that have lost a quarter, or with
+// isErasing any record. They serve deliveries until then.
+func (s *Store) Trim(below entry.Offset, pending *roaring64.Bitmap, isErasing bool) {
+	s.remove(func(f *file) bool {
+		next := pending.Iterator()
+		next.AdvanceIfNeeded(uint64(f.From))
+		return f.To <= below && (!next.HasNext() || next.PeekNext() >= uint64(f.To))
+	})
 	for _, f := range s.list() {
-		enough := f.records * 3 / 4
-		if isErasing {
-			enough = f.records
+		if f.From >= below {
+			continue
 		}
-		if f.To <= below && pendingIn(f.Range) < enough {
+		if lost := s.countLost(f, below, pending); lost > f.records/4 || isErasing && lost > 0 {
 			f.isSparse.Store(true)
 			s.hasChores.Store(true)
 		}
+	}
+}
+
+// countLost returns how many copies below an offset are not pending, or all if it cannot tell.
+func (s *Store) countLost(f *file, below entry.Offset, pending *roaring64.Bitmap) int {
+	c := f.contents.Load()
+	if c == nil {
+		opened, err := s.fs.Open(s.path(f.name()))
+		if err != nil {
+			return f.records
+		}
+		defer opened.Close()
+		if c, err = (&fileReader{file: opened}).contentsOf(f); err != nil {
+			return f.records
+		}
+	}
+	return int(roaring64.AndNot(&c.offsets, pending).Rank(uint64(below - 1)))
+}
+
+// EmptySparse erases the files that wait to be written again. An empty file counts as broken, so
+// its range is still sorted later, also after a restart.
+func (s *Store) EmptySparse() {
+	for _, f := range s.list() {
+		if !f.isSparse.Swap(false) {
+			continue
+		}
+		f.isBroken.Store(true)
+		s.warn(s.fs.Remove(s.path(f.name())))
+		empty, err := s.fs.OpenLog(s.path(f.name()))
+		if err == nil {
+			err = empty.Close()
+		}
+		s.warn(err)
 	}
 }
 

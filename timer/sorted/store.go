@@ -26,7 +26,7 @@ type file struct {
 
 	contents atomic.Pointer[contents] // nil until the first read
 	isBroken atomic.Bool              // a read has failed
-	isSparse atomic.Bool              // most of the records are no longer pending
+	isSparse atomic.Bool              // it has records that the log has lost
 }
 
 const (
