@@ -66,7 +66,7 @@ bench-operate: ## benchmark moves, drain and balance, one move against Kafka; ne
 bench-backup: ## benchmark backup and restore against cp; needs 45 GB of disk
 	$(go) run ./integration/bench -only ^backup/ -runs 3 -seconds 3 $(ARGS)
 
-race-peers: ## benchmark one node against Apache Kafka; ARGS=-nats adds NATS; needs Java and Maven
+race-peers: ## benchmark one node against Apache Kafka; needs Java and Maven
 	$(go) run ./integration/bench -only '^(sustained|peers)/' -kafka $(ARGS)
 
 bench-jobs: ## benchmark share groups against BullMQ and asynq; needs redis-server and npm

@@ -20,12 +20,9 @@ func (b *bench) runConsume(ctx context.Context, t *target, size int) (err error)
 		records /= 2
 	}
 	var s sample
-	switch t.kind {
-	case kindNATS:
-		s, err = b.natsConsume(ctx, t, size)
-	case kindDrop:
+	if t.kind == kindDrop {
 		s, err = b.consumeRepeatedly(ctx, t, cannedTopic(size), records)
-	default:
+	} else {
 		s, err = b.fillAndConsume(ctx, t, size, records)
 	}
 	b.recordThroughput(s)

@@ -3,7 +3,7 @@
 //
 //	go run ./integration/bench -list
 //	go run ./integration/bench -only 'sustained/volume' -kafka -seconds 10
-//	go run ./integration/bench -only 'peers/consume' -kafka -nats
+//	go run ./integration/bench -only 'peers/consume' -kafka
 //	go run ./integration/bench -only 'peers/produce' -against ../release/chronos
 //	go run ./integration/bench -only 'cluster/busy' -profile perf.data
 //
@@ -26,8 +26,8 @@
 //
 // # Servers
 //
-// Each server (servers.go) is a separate process, or several in the rows of a cluster. Kafka and
-// NATS run with their defaults, and under -synced also with a sync before each acknowledgement.
+// Each server (servers.go) is a separate process, or several in the rows of a cluster. Kafka runs
+// with its defaults, and under -synced also with a sync before each acknowledgement.
 // This program also implements two reference servers that show what the machine and the client
 // allow:
 //   - The drop server parses requests and verifies checksums, but stores nothing. It sends

@@ -64,19 +64,15 @@ func retryOverrun[T any](l dueLoad, run func(l dueLoad) (T, error)) (T, error) {
 func (b *bench) runLateness(ctx context.Context, t *target, l dueLoad) error {
 	l.lead = leadFor(l.records, acceptMin)
 	late, err := retryOverrun(l, func(l dueLoad) (latencyStats, error) {
-		switch t.kind {
-		case kindTimer:
+		if t.kind == kindTimer {
 			return timerLateness(t, l)
-		case kindNATS:
-			return b.natsLateness(ctx, t, l)
-		default:
-			return measureLateness(ctx, t, l, func(topic string, first int64) error {
-				return b.fillDue(ctx, t, topic, l, first)
-			})
 		}
+		return measureLateness(ctx, t, l, func(topic string, first int64) error {
+			return b.fillDue(ctx, t, topic, l, first)
+		})
 	})
 	b.recordLatency(late)
-	if t.kind == kindChronos { // The CPU time of NATS would include the scheduling.
+	if t.kind == kindChronos {
 		b.recordCPU(late.used, float64(late.records))
 	}
 	return err

@@ -31,7 +31,6 @@ type bench struct {
 	out    io.Writer
 	home   string           // the working directory on the local disk; a row may point dir elsewhere
 	values map[int][][]byte // cached record values, by size
-	nats   string           // path of the NATS binary; empty until it is built
 	kafka  string           // Kafka's class path; empty until the jars are fetched
 	// kafkaTools is the class path of Kafka's command-line tools, once they are fetched.
 	kafkaTools string

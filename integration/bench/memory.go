@@ -38,9 +38,7 @@ func (b *bench) runFootprint(ctx context.Context, t *target) error {
 	all, allErr := t.diskBytes()
 	b.recordSize(metricDisk, all)
 	dir := "topics"
-	if t.kind == kindNATS {
-		dir = "jetstream"
-	} else if t.kind == kindKafka {
+	if t.kind == kindKafka {
 		dir = filepath.Join("logs", t.topicName(1)+"-0")
 	}
 	bytes, err := dirBytes(filepath.Join(t.dir, dir))

@@ -128,7 +128,7 @@ func (b *bench) recordThroughput(s sample) {
 // recordUsage records the gauges of a run.
 func (b *bench) recordUsage(u usage) {
 	seconds := u.wall.Seconds()
-	if seconds == 0 { // The NATS client reports CPU time only.
+	if seconds == 0 { // The run has failed before it was timed.
 		return
 	}
 	b.record(gaugeServer, u.cpu.Seconds()/seconds, unitGauge)

@@ -15,7 +15,7 @@ import (
 type options struct {
 	only                  []*regexp.Regexp
 	bin, against          string
-	withKafka, withNATS   bool
+	withKafka             bool
 	withRedis, withSynced bool
 	withNoise             bool
 	driverFlags           string
@@ -61,8 +61,7 @@ func (o *options) register(f *flag.FlagSet) {
 	f.BoolVar(&o.withNoise, "noise", true,
 		"with -against, run the other binary twice in each round; verdicts need that, but goals do not")
 	f.BoolVar(&o.withKafka, "kafka", false, "include Apache Kafka; needs Java and Maven")
-	f.BoolVar(&o.withNATS, "nats", false, "include NATS, built from integration/nats")
-	f.BoolVar(&o.withSynced, "synced", false, "also run Kafka and NATS with a sync for each write")
+	f.BoolVar(&o.withSynced, "synced", false, "also run Kafka with a sync for each write")
 	f.BoolVar(&o.withRedis, "redis", false, "include BullMQ and asynq; needs redis-server and npm")
 	f.StringVar(&o.driverFlags, "redis-tuning", "",
 		"flags that override the tuning of the job drivers, such as '--workers 4 --concurrency 64'")
@@ -73,7 +72,7 @@ func (o *options) register(f *flag.FlagSet) {
 	f.BoolVar(&o.markdown, "markdown", false, "print the tables as Markdown")
 	f.StringVar(&o.dir, "dir", "", "a directory on the disk to measure (default: $TMPDIR)")
 	f.StringVar(&o.tmpfs, "tmpfs", "/dev/shm", "a directory in memory, for the tmpfs rows")
-	f.StringVar(&o.plot, "plot", "", "draw the comparison with Kafka and NATS into this SVG file")
+	f.StringVar(&o.plot, "plot", "", "draw the comparison with Kafka into this SVG file")
 	f.StringVar(&o.chart, "chart", "", "draw lateness against load into this SVG file")
 	f.BoolVar(&o.smallCache, "small-cache", false,
 		"limit the tail cache to 16 MiB, as the goals for the server's memory assume")

@@ -49,9 +49,6 @@ func (b *bench) runPending(ctx context.Context, t *target, c pendingCase) error 
 	if err = errors.Join(idleErr, err, b.recordMemory(t, "")); err != nil {
 		return err
 	}
-	if t.kind == kindNATS {
-		return b.crashNATS(ctx, t)
-	}
 
 	// A tenth more records keep the logs and the index busy at the time of the crash.
 	tail := c.spec(max(1, c.records/10), c.records)

@@ -39,9 +39,6 @@ func (d *drawing) box(x, y, width, height int, color string) {
 // mark draws a server's circle, which is filled if the server syncs.
 func (d *drawing) mark(x, y int, peer server) {
 	color, fill := "#0060b0", "none"
-	if peer.kind == kindNATS {
-		color = "#d07000"
-	}
 	if peer.syncs {
 		fill = color
 	}
@@ -49,7 +46,7 @@ func (d *drawing) mark(x, y int, peer server) {
 		x, y, color, fill)
 }
 
-// plot draws the advantage of chronos over Kafka and NATS in every metric. The axis is logarithmic,
+// plot draws the advantage of chronos over Kafka in every metric. The axis is logarithmic,
 // so half as good and twice as good are equally far from 1.
 func (rs *report) plot() []byte {
 	const margin, legendStep = 30, 210
@@ -79,7 +76,7 @@ func (rs *report) plot() []byte {
 	}
 	d.box(plotX(1), plotTop, 1, rows, "#000")
 	peers := slices.DeleteFunc(slices.Clone(servers), func(s server) bool {
-		return s.kind != kindKafka && s.kind != kindNATS
+		return s.kind != kindKafka
 	})
 	for i, peer := range peers {
 		d.mark(margin+i*legendStep, plotLine, peer)

@@ -59,14 +59,6 @@ var (
 // runProduce measures a producer that writes to a new topic at full speed. For records with
 // headers, the CPU time excludes the indexing that remains after the last acknowledgement.
 func (b *bench) runProduce(ctx context.Context, t *target, c produceCase) error {
-	if t.kind == kindNATS {
-		s, err := b.natsProduce(ctx, t, c)
-		b.record(metricRate, s.rate(), unitRate)
-		if c.headers == nil { // Otherwise the CPU time of chronos is partial, and not comparable.
-			b.recordCPU(s.used, s.records)
-		}
-		return err
-	}
 	topic, err := t.newTopic(ctx, topicSpec{partitions: c.partitions, schedules: true})
 	if err != nil {
 		return err

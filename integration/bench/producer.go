@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -61,14 +60,8 @@ func (b *bench) contents(size int) [][]byte {
 	return b.values[size]
 }
 
-// fillNew creates a topic with one partition, fills it and returns its name. On NATS it fills a
-// new stream, with scheduled messages if f has headers.
+// fillNew creates a topic with one partition, fills it and returns its name.
 func (b *bench) fillNew(ctx context.Context, t *target, f fillSpec) (string, error) {
-	if t.kind == kindNATS {
-		_, err := b.callNATS(ctx, t, &natsAccepted{}, "fill", "-size", strconv.Itoa(f.size),
-			"-records", strconv.Itoa(f.records), "-plain="+strconv.FormatBool(f.headers == nil))
-		return "", err
-	}
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
 		return "", err

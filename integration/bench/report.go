@@ -159,10 +159,6 @@ func (rs *report) metricTable() *table {
 		for i, r := range rs.all {
 			t.rows[i+1] = append(t.rows[i+1], r.cell(s.name))
 		}
-		if s.name == natsName {
-			t.note("The NATS client sends single messages, %d in flight (%d when synced), whereas the "+
-				"Kafka client sends batches of up to 1 MB.", natsWindow, natsSyncWindow)
-		}
 	}
 	if len(rs.stalls) > 0 {
 		t.note("Threads spinning before each row were stalled for %.0f %% of the time (at most %.0f %%)"+

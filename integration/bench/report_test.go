@@ -71,8 +71,8 @@ func TestReportShowsALoss(t *testing.T) {
 	if err := xml.Unmarshal(rs.plot(), &picture); err != nil {
 		t.Fatal(err)
 	}
-	if m := picture.Marks; len(m) != 5 || m[4].X != plotX(1)-plotPower {
-		t.Errorf("marks are at %v, want four of the legend, and one left of %d", m, plotX(1))
+	if m := picture.Marks; len(m) != 3 || m[2].X != plotX(1)-plotPower {
+		t.Errorf("marks are at %v, want two of the legend, and one left of %d", m, plotX(1))
 	}
 }
 

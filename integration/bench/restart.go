@@ -58,19 +58,6 @@ func (b *bench) crashChronos(ctx context.Context, t *target, topic string, tail 
 	return err
 }
 
-// crashNATS kills NATS and measures the time until it delivers a new scheduled message.
-func (b *bench) crashNATS(ctx context.Context, t *target) error {
-	t.Kill()
-	began := time.Now()
-	if err := t.start(); err != nil {
-		return err
-	}
-	b.recordTime("ready after SIGKILL", time.Since(began))
-	_, err := b.callNATS(ctx, t, &natsDelivered{}, "probe", "-lead", probeLead.String())
-	b.recordTime("on time after SIGKILL", time.Since(began))
-	return err
-}
-
 // produceDue produces one record that is due after the given delay.
 func produceDue(ctx context.Context, t *target, topic, value string, after time.Duration) error {
 	cl, err := t.client(kgo.DefaultProduceTopic(topic))

@@ -12,7 +12,7 @@ import (
 
 // The suites. A row's name starts with its suite, so -only can select a whole suite.
 const (
-	suitePeers   = "peers/"   // one node, compared with Kafka and NATS
+	suitePeers   = "peers/"   // one node, compared with Kafka
 	suiteNode    = "node/"    // the remaining workloads on one node
 	suiteCluster = "cluster/" // three brokers
 	suiteOperate = "operate/" // moves, drain and balance in a cluster
@@ -63,8 +63,7 @@ type row struct {
 var (
 	withDrop     = []string{dropName}
 	withKafka    = []string{kafkaName, kafkaSyncName}
-	withNATS     = []string{natsName, natsSyncName}
-	withDefaults = []string{kafkaName, natsName} // for workloads in which syncs play no part
+	withDefaults = []string{kafkaName} // for workloads in which syncs play no part
 )
 
 // rows returns all rows in the order in which they run.
@@ -131,9 +130,6 @@ func (b *bench) peerLiveRows() []row {
 func (b *bench) peerLogRows() []row {
 	produce := func(size, partitions int, factor float64) row {
 		with := withKafka
-		if partitions == 1 { // A NATS stream has no partitions.
-			with = slices.Concat(with, withNATS)
-		}
 		if size < liveBytes { // The client can be the limit.
 			with = slices.Concat(with, withDrop)
 		}
@@ -148,7 +144,7 @@ func (b *bench) peerLogRows() []row {
 		produce(100, 1, 1.2), produce(100, 8, 1.2), produce(100, 100, 1.2), consume(1024), consume(100),
 		{
 			name: "sync produce", run: b.runSync,
-			with: slices.Concat(withKafka, withNATS, []string{dropSyncName}),
+			with: slices.Concat(withKafka, []string{dropSyncName}),
 			goals: []goal{
 				relative(metricP50, 1.2, dropSyncName), relative(metricP99, 1.5, dropSyncName),
 				absolute(metricP99, 0.01),
@@ -156,8 +152,7 @@ func (b *bench) peerLogRows() []row {
 		},
 		{
 			name: "produce to consume at 5000/s", run: bind(b.runSteady, 5000),
-			// NATS cannot sustain this rate when it syncs every message.
-			with:  []string{periodicName, kafkaName, kafkaSyncName, natsName},
+			with:  []string{periodicName, kafkaName, kafkaSyncName},
 			goals: []goal{beatsKafka(metricP50, 10)},
 		},
 		// This row comes late because it leaves Kafka with a hundred internal partitions.
@@ -173,13 +168,13 @@ func (b *bench) peerLogRows() []row {
 func (b *bench) peerScheduleRows() []row {
 	return []row{
 		{
-			name: "schedules accepted", with: withNATS, fresh: true,
+			name: "schedules accepted", fresh: true,
 			run:   bind(b.runProduce, plainCase(scheduleBytes, 1).withHeaders("", dueAhead)),
 			goals: []goal{absolute(metricRate, 400_000)},
 		},
 		{
 			name: "lateness at 10 k/s", run: bind(b.runLateness, b.dueAt(10_000)), fresh: true,
-			with:  []string{natsName, timerName},
+			with:  []string{timerName},
 			goals: []goal{absolute(metricP50, 0.001), absolute(metricP99, 0.005)},
 		},
 	}
@@ -301,8 +296,6 @@ func (b *bench) pendingRow(records int, ids bool) row {
 	kind, entryBytes := "plain", 24.0
 	if ids {
 		kind, entryBytes = "with IDs", 40+load.IDBytes
-	} else if records <= 1e6 { // NATS keeps all schedules in memory.
-		r.with = []string{natsName}
 	}
 	r.name = fmt.Sprintf("pending %s, %s", kind, formatCount(float64(records)))
 	r.goals = []goal{absolute(metricIndexEntry, entryBytes), absolute(metricRecovery, 3)}

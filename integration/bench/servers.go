@@ -24,8 +24,6 @@ const (
 	periodicName   = "chronos periodic"
 	kafkaName      = "Kafka default"
 	kafkaSyncName  = "Kafka flush"
-	natsName       = "NATS default"
-	natsSyncName   = "NATS always"
 	bullMQName     = "BullMQ"
 	asynqName      = "asynq"
 	dropName       = "drop"
@@ -39,7 +37,6 @@ type serverKind int
 const (
 	kindChronos serverKind = iota + 1
 	kindKafka
-	kindNATS
 	kindRedis
 	kindDrop
 	kindTimer
@@ -62,8 +59,6 @@ var servers = []server{
 	{unorderedName, kindChronos, true},
 	{kafkaName, kindKafka, false},
 	{kafkaSyncName, kindKafka, true},
-	{natsName, kindNATS, false},
-	{natsSyncName, kindNATS, true},
 	{bullMQName, kindRedis, true},
 	{asynqName, kindRedis, true},
 	{dropName, kindDrop, false},
@@ -92,9 +87,9 @@ func (b *bench) serversFor(r row) []server {
 	}
 	return slices.DeleteFunc(slices.Clone(servers), func(s server) bool {
 		return s.name != chronosName && !slices.Contains(r.with, s.name) ||
-			s.kind == kindKafka && !b.withKafka || s.kind == kindNATS && !b.withNATS ||
+			s.kind == kindKafka && !b.withKafka ||
 			s.kind == kindRedis && !b.withRedis || s.name == otherAgainName && !b.withNoise ||
-			(s.name == kafkaSyncName || s.name == natsSyncName) && !b.withSynced
+			s.name == kafkaSyncName && !b.withSynced
 	})
 }
 
@@ -165,13 +160,6 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 		}
 	case kindKafka:
 		err = b.prepareKafka(t, node, peers)
-	case kindNATS:
-		mode := "default"
-		if s.syncs {
-			mode = "always"
-		}
-		l.Binary, err = b.natsBinary()
-		l.Args = []string{"serve", t.addr, t.web, dir, mode}
 	case kindRedis:
 		err = prepareRedis(t)
 	case kindDrop:

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"time"
@@ -20,12 +19,6 @@ const (
 // runSync measures the produce latency with one record in flight. For the drop server it adds the
 // latency of a bare append with fdatasync, which gives a lower bound for a durable server.
 func (b *bench) runSync(ctx context.Context, t *target) error {
-	if t.kind == kindNATS {
-		var d natsDelivered
-		_, err := b.callNATS(ctx, t, &d, "sync", "-seconds", fmt.Sprint(b.seconds))
-		b.recordLatency(latencyStats{p50: d.P50, p99: d.P99})
-		return err
-	}
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
 		return err

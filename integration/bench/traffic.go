@@ -326,18 +326,9 @@ func startDelayedTraffic(
 	return startClient(ctx, self, trafficArgument, t.addr, topic, strconv.Itoa(rate), delay.String())
 }
 
-// startNatsTraffic starts steady traffic on NATS.
-func (b *bench) startNatsTraffic(ctx context.Context, t *target, rate int) (*clientProcess, error) {
-	return startClient(ctx, b.nats, trafficArgument, t.addr, "-rate", strconv.Itoa(rate))
-}
-
 // runSteady measures the latency from producer to consumer at the given records per second.
 func (b *bench) runSteady(ctx context.Context, t *target, rate int) error {
-	start := startTraffic
-	if t.kind == kindNATS {
-		start = b.startNatsTraffic
-	}
-	traffic, err := start(ctx, t, rate)
+	traffic, err := startTraffic(ctx, t, rate)
 	if err != nil {
 		return err
 	}
