@@ -19,12 +19,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
-// acceptRetryMin and acceptRetryMax bound the backoff after a failed accept. If file descriptors
-// have run out, an immediate retry would fail too.
-const (
-	acceptRetryMin = 5 * time.Millisecond
-	acceptRetryMax = time.Second
-)
+// acceptBackoff follows a failed accept. If file descriptors have run out, an immediate retry would
+// fail too.
+var acceptBackoff = task.NewBackoff(5*time.Millisecond, time.Second)
 
 // Server accepts connections and serves them.
 type Server struct {
@@ -131,11 +128,11 @@ func (s *Server) Serve() error {
 // accept admits the connections of one listener.
 func (s *Server) accept(l *listener) error {
 	defer s.accepting.Done()
-	retry := acceptRetryMin
+	retry := acceptBackoff.Min
 	for {
 		nc, err := l.socket().Accept()
 		if err == nil {
-			retry = acceptRetryMin
+			retry = acceptBackoff.Min
 			s.admit(l, nc)
 			continue
 		}
@@ -152,7 +149,7 @@ func (s *Server) accept(l *listener) error {
 		if !s.pause(retry) {
 			return nil
 		}
-		retry = min(2*retry, acceptRetryMax)
+		retry = acceptBackoff.Next(retry)
 	}
 }
 

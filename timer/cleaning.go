@@ -10,6 +10,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -154,11 +155,8 @@ type lastPass struct {
 	erasure erasure
 }
 
-// These are the first and the longest retry delay after a pass ran out of disk space.
-const (
-	cleanRetryFirstMs UnixMs = 60_000
-	cleanRetryMaxMs   UnixMs = 3_600_000
-)
+// cleanBackoff follows a pass that ran out of disk space.
+var cleanBackoff = task.NewBackoff[UnixMs](60_000, 3_600_000)
 
 // recordResult updates the failure and backoff state after a pass.
 func (c *lastPass) recordResult(now UnixMs, err error) {
@@ -169,7 +167,7 @@ func (c *lastPass) recordResult(now UnixMs, err error) {
 		c.retryMs = 0
 		return
 	}
-	c.failedAt, c.retryMs = now, min(max(2*c.retryMs, cleanRetryFirstMs), cleanRetryMaxMs)
+	c.failedAt, c.retryMs = now, cleanBackoff.Next(c.retryMs)
 }
 
 // mustWait reports whether it is too early to retry.

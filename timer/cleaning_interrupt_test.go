@@ -165,7 +165,7 @@ func TestCleaningWithoutSpaceWaits(t *testing.T) {
 		t.Errorf("%d passes in ten minutes without space", n)
 	}
 	w.disk.Clear()
-	w.advance(cleanRetryMaxMs)
+	w.advance(cleanBackoff.Max)
 	if res := w.clean(); !res.Done {
 		t.Errorf("the pass did not complete although there is space: %+v", res)
 	}

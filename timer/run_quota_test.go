@@ -48,7 +48,7 @@ func TestRunsAreChargedToTheirOwner(t *testing.T) {
 			if upset == "full disk" && i == 3 {
 				b.commandErr = log.ErrNoSpace
 				b.idle()
-				b.advance(retryFirstMs)
+				b.advance(retryBackoff.Min)
 			}
 			b.idle()
 			switch upset {

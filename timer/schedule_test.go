@@ -174,16 +174,16 @@ func TestDeliveryIsRetriedOnFullDisk(t *testing.T) {
 	if s := w.s.Stats(); s.Retries != 1 || s.Delivered != 0 || s.Pending != 1 {
 		t.Fatalf("stats %+v", s)
 	}
-	if got := w.s.wakeAt(); got != testNow+10+retryFirstMs {
+	if got := w.s.wakeAt(); got != testNow+10+retryBackoff.Min {
 		t.Fatalf("wakes at %d", got)
 	}
-	w.advance(retryFirstMs)
+	w.advance(retryBackoff.Min)
 	w.deliverErr = errDiskFull
 	w.idle()
-	if got := w.s.wakeAt(); got != testNow+10+3*retryFirstMs {
+	if got := w.s.wakeAt(); got != testNow+10+3*retryBackoff.Min {
 		t.Fatalf("wakes at %d", got)
 	}
-	w.advance(2 * retryFirstMs)
+	w.advance(2 * retryBackoff.Min)
 	w.idle()
 	w.check()
 }
@@ -216,7 +216,7 @@ func TestNowDoneWaitsForDueNowRecords(t *testing.T) {
 	if got := w.s.NowDone(); got != 1 {
 		t.Fatalf("NowDone = %d", got)
 	}
-	w.advance(retryFirstMs)
+	w.advance(retryBackoff.Min)
 	w.runOnce()
 	if got := w.s.NowDone(); got != 4 {
 		t.Fatalf("NowDone = %d", got)
@@ -493,7 +493,7 @@ func TestAFullDiskBoundsMemory(t *testing.T) {
 		t.Fatal("the whole staging log was applied despite the full window")
 	}
 	full = false
-	w.advance(retryMaxMs)
+	w.advance(retryBackoff.Max)
 	w.idle()
 	w.check()
 }

@@ -8,19 +8,18 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
-const (
-	// loadersMax is how many shards of a coordinator load at the same time.
-	loadersMax = 4
-	// loadRetryMin and loadRetryMax bound the backoff after a failed load.
-	loadRetryMin, loadRetryMax = time.Second, 30 * time.Second
-)
+// loadersMax is how many shards of a coordinator load at the same time.
+const loadersMax = 4
+
+var loadBackoff = task.NewBackoff(time.Second, 30*time.Second)
 
 // loadUntilDone loads the shard, and retries with exponential backoff until it succeeds or the
 // shard closes. A cause such as a full disk may go away. Other shards can load during the backoff.
 func (s *Shard[E]) loadUntilDone() {
-	for pause := loadRetryMin; ; pause = min(2*pause, loadRetryMax) {
+	for pause := loadBackoff.Min; ; pause = loadBackoff.Next(pause) {
 		select {
 		case s.run.loaders <- struct{}{}:
 		case <-s.ctx.Done():

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -23,9 +24,9 @@ const (
 	// exceed the byte limit.
 	lettersMax     = 500
 	letterBytesMax = 256 << 10
-	// letterBackoffMin and letterBackoffMax bound the delay before a failed write is retried.
-	letterBackoffMin, letterBackoffMax = 100 * time.Millisecond, 10 * time.Second
 )
+
+var letterBackoff = task.NewBackoff(100*time.Millisecond, 10*time.Second)
 
 // These header values explain why a dead letter does not contain the original record.
 const (
@@ -57,7 +58,7 @@ type deadLetterTask struct {
 // stored state until its dead letter is durable, so a missing or misconfigured dead-letter topic
 // loses no records.
 func (g *group) deadLetterLoop(q *queue) {
-	for pause := letterBackoffMin; ; {
+	for pause := letterBackoff.Min; ; {
 		task := g.nextAllowedTask(q)
 		if task == nil {
 			return
@@ -73,14 +74,14 @@ func (g *group) deadLetterLoop(q *queue) {
 			continue // copyRecords has waited.
 		}
 		g.mu.Lock()
-		q.deadLettersStalled = err != nil && pause == letterBackoffMax
+		q.deadLettersStalled = err != nil && pause == letterBackoff.Max
 		q.ledger.Archive(task.dead[:written], task.settings.WritesDeadLetters,
 			task.settings.DeadLetterTopic, g.d.now())
 		q.wake()
 		g.reconcileLocked(q, g.d.now())
 		g.unlock()
 		if err == nil {
-			pause = letterBackoffMin
+			pause = letterBackoff.Min
 			continue
 		}
 		if pause > time.Second && g.d.ctx.Err() == nil {
@@ -93,7 +94,7 @@ func (g *group) deadLetterLoop(q *queue) {
 		if !g.d.sleep(pause) {
 			return
 		}
-		pause = min(2*pause, letterBackoffMax)
+		pause = letterBackoff.Next(pause)
 	}
 }
 

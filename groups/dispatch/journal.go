@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // This file writes the events of jobs to their partitions in the background. No response waits for
@@ -22,16 +23,16 @@ const (
 	// addition to ledger.Event.Bytes.
 	journalBytesMax, eventOverhead = 16 << 20, 64
 	// noteInterval is the time between two writes to a partition, and how long a write may wait for a
-	// commit to share. In a hurry, the time between two writes is notePauseMin.
-	noteInterval, notePauseMin = time.Second, 100 * time.Millisecond
-	// noteBackoffMax bounds the delay before a failed write is retried.
-	noteBackoffMax = 10 * time.Second
+	// commit to share. In a hurry, the time between two writes is noteBackoff.Min.
+	noteInterval = time.Second
 	// closeWaitMax is how long Close waits for the last writes.
 	closeWaitMax = time.Second
 	// A broker writes reasonRate bytes of reasons per second, after a burst of reasonBurst. Beyond
 	// that, it cuts each reason to shortReasonBytes.
 	reasonRate, reasonBurst, shortReasonBytes = 128 << 10, 16 << 20, 120
 )
+
+var noteBackoff = task.NewBackoff(100*time.Millisecond, 10*time.Second)
 
 // journal holds the unwritten events of all queues of the broker.
 type journal struct {
@@ -213,7 +214,7 @@ func (j *journal) finish(p share.Partition, s *eventSet, hasFailed bool) {
 // noteLoop writes the events of a partition. It runs on its own goroutine, and exits when there are
 // no more. When the dispatcher closes, it writes the rest without a pause.
 func (d *Dispatcher) noteLoop(p share.Partition) {
-	for pause, goesOn := notePauseMin, true; goesOn; {
+	for pause, goesOn := noteBackoff.Min, true; goesOn; {
 		interval, endWait := context.WithCancel(d.ctx)
 		timer := d.o.Clock.AfterFunc(noteInterval, endWait)
 		if s := d.journal.next(p, endWait); s == nil {
@@ -240,14 +241,14 @@ func (d *Dispatcher) writeNotes(
 	d.journal.finish(p, s, err != nil)
 	switch {
 	case err == nil:
-		return notePauseMin, true
+		return noteBackoff.Min, true
 	case d.ctx.Err() != nil:
 		return pause, false
-	case pause < noteBackoffMax && 2*pause >= noteBackoffMax:
+	case pause < noteBackoff.Max && noteBackoff.Next(pause) == noteBackoff.Max:
 		d.o.Logger.Warn("cannot store the failures and outcomes of jobs; will retry",
 			zap.String("topic", log.Topic()), zap.Int32("partition", p.Index), zap.Error(err))
 	}
-	return min(2*pause, noteBackoffMax), true
+	return noteBackoff.Next(pause), true
 }
 
 func (d *Dispatcher) encode(s *eventSet) (notes []Note) {

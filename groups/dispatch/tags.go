@@ -182,7 +182,7 @@ func (g *group) endScan(q *queue) { q.log.Acquired(g.scanner(), q.log.End(false)
 func (g *group) scanLoop(q *queue) {
 	defer g.endScan(q)
 	var buffer []byte
-	for pause := letterBackoffMin; ; {
+	for pause := letterBackoff.Min; ; {
 		r, ok := g.nextScan(q)
 		if !ok {
 			return
@@ -196,19 +196,19 @@ func (g *group) scanLoop(q *queue) {
 			continue
 		}
 		if err == nil {
-			if pause = letterBackoffMin; !g.applyScan(q, r, o) {
+			if pause = letterBackoff.Min; !g.applyScan(q, r, o) {
 				continue
 			}
 		}
 		q.unreadableUntil.Store(int64(g.d.now().Running + pause + unreadableFor))
-		if err != nil && pause > letterBackoffMin && q.log.Check() == nil {
+		if err != nil && pause > letterBackoff.Min && q.log.Check() == nil {
 			g.logger(q).Warn("a share group receives no new jobs from a partition because the keys of its "+
 				"unfinished jobs cannot be read; will retry", zap.Error(causeOf(err)))
 		}
 		if !g.d.sleep(pause) {
 			return
 		}
-		pause = min(2*pause, letterBackoffMax)
+		pause = letterBackoff.Next(pause)
 	}
 }
 

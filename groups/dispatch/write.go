@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -20,12 +21,12 @@ const (
 	exchangeBytesMax  = 1 << 20
 	// changeBytes is the approximate size of a change without its state.
 	changeBytes = 128
-	// exchangeBackoffMin and exchangeBackoffMax bound the delay before a failed exchange is retried.
-	exchangeBackoffMin, exchangeBackoffMax = 5 * time.Millisecond, 200 * time.Millisecond
 	// warnAfter is how long exchanges must fail before a warning is logged, and the interval between
 	// warnings.
 	warnAfter = 10 * time.Second
 )
+
+var exchangeBackoff = task.NewBackoff(5*time.Millisecond, 200*time.Millisecond)
 
 // exchange is one request to the group coordinator. It carries claims, which load a partition's
 // state and obtain a fencing token, and changes, which update the state. claiming and changing hold
@@ -46,7 +47,7 @@ type exchange struct {
 // it waits for a response, the changes of all members accumulate for the next exchange. It exits
 // when no queue is pending.
 func (g *group) writeLoop() {
-	pause, warnAt := exchangeBackoffMin, g.d.now().Running+warnAfter
+	pause, warnAt := exchangeBackoff.Min, g.d.now().Running+warnAfter
 	for x := g.collect(); x != nil; x = g.collect() {
 		g.buildClaims(x)
 		response, err := g.d.o.Host.Exchange(g.d.ctx, g.id, &x.Exchange)
@@ -57,7 +58,7 @@ func (g *group) writeLoop() {
 		}
 		now := g.d.now().Running
 		if g.handleResponse(x, response, err == nil) {
-			pause, warnAt = exchangeBackoffMin, now+warnAfter
+			pause, warnAt = exchangeBackoff.Min, now+warnAfter
 			continue
 		}
 		if now >= warnAt {
@@ -69,7 +70,7 @@ func (g *group) writeLoop() {
 		if !g.d.sleep(pause) {
 			return
 		}
-		pause = min(2*pause, exchangeBackoffMax)
+		pause = exchangeBackoff.Next(pause)
 	}
 }
 
@@ -248,7 +249,7 @@ func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment)
 		q.wake()
 		g.reconcileLocked(q, at)
 	case grant.Verdict == share.Retry:
-		q.claimBackoff = min(max(2*q.claimBackoff, exchangeBackoffMin), exchangeBackoffMax)
+		q.claimBackoff = exchangeBackoff.Next(q.claimBackoff)
 		g.setTimerLocked(q, at, q.claimBackoff)
 	case grant.Verdict == share.NeedsEpochEnd:
 		q.prevEpoch = grant.PrevEpoch

@@ -77,13 +77,13 @@ func TestWaitTimeout(t *testing.T) {
 		}
 		wantErr(t, last.Get(), ErrConcurrentTransactions) // at once
 		for range 12 {
-			w.Advance(markerRetryMax)
+			w.Advance(markerBackoff.Max)
 		}
 		if n := w.C.Metrics().MarkerRetries; n < 12 {
 			t.Errorf("the marker is repeated %d times in a minute", n)
 		}
 		w.parts.set(false, nil)
-		w.Advance(markerRetryMax)
+		w.Advance(markerBackoff.Max)
 		w.wantState("x", CompleteCommit)
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
 	})

@@ -3,10 +3,12 @@ package txn
 import (
 	"cmp"
 	"errors"
+	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // Markers writes transaction markers into partitions, those of the offsets topic included.
@@ -37,11 +39,12 @@ func (c *Coordinator) WriteMarker(tp TopicPartition, m Marker) (coordinator.Pend
 	return c.o.Markers.Write(tp, m)
 }
 
+var markerBackoff = task.NewBackoff(10*time.Millisecond, 5*time.Second)
+
 // writeMarkers writes the markers of a prepared transaction and then completes it. It retries with
 // exponential backoff until every partition has accepted or permanently rejected its marker. At
 // most one marker per partition is in flight.
 func (t *transaction) writeMarkers(left []TopicPartition, staged partitionSet, m Marker) {
-	pause := markerRetryMin
 	for attempt := 1; ; attempt++ {
 		var err error
 		if left, err = t.writeMarkersOnce(left, staged, m); err == nil {
@@ -55,10 +58,9 @@ func (t *transaction) writeMarkers(left []TopicPartition, staged partitionSet, m
 			t.c.log.Warn("cannot complete the transaction yet; retrying its markers",
 				zap.String("transactional id", t.id), zap.Int("partitions", len(left)), zap.Error(err))
 		}
-		if !t.shard.Sleep(pause) {
+		if !t.shard.Sleep(markerBackoff.After(attempt - 1)) {
 			return
 		}
-		pause = min(2*pause, markerRetryMax)
 	}
 }
 

@@ -45,8 +45,6 @@ const (
 	recordBytesMax = 1_000_000
 	// expireMax limits the transactional IDs that one check expires in a shard, all in one write.
 	expireMax = 5000
-	// markerRetryMin and markerRetryMax bound the backoff before markers are retried.
-	markerRetryMin, markerRetryMax = 10 * time.Millisecond, 5 * time.Second
 	// markerWarnAttempt is the failed attempt, after about a second, that logs a transaction's only
 	// warning.
 	markerWarnAttempt = 7

@@ -186,7 +186,7 @@ func TestCommitIsRetriedWhileAStagedPartitionIsOffline(t *testing.T) {
 		w.want(first, ErrConcurrentTransactions)
 
 		w.held.setOffline(tp(1), false)
-		w.Advance(markerRetryMax)
+		w.Advance(markerBackoff.Max)
 		retry := w.finish(true)
 		w.wantWaiting(retry)
 		w.complete(nil, tp(1))

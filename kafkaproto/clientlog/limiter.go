@@ -1,6 +1,10 @@
 package clientlog
 
-import "go.uber.org/zap/zapcore"
+import (
+	"go.uber.org/zap/zapcore"
+
+	"github.com/chronosdb/chronosdb/log/base/task"
+)
 
 const (
 	// linesMax limits the lines per period. Summaries may use only half of them, which leaves room for
@@ -12,9 +16,10 @@ const (
 	// variantsMax is how many events of one kind are logged immediately if their causes differ in a
 	// number. A user who tries several values in a row wants to see each result.
 	variantsMax = 3
-	// waitMax is the maximum backoff between two summaries of one kind, in periods.
-	waitMax = 8
 )
+
+// summaryBackoff counts the periods between two summaries of one kind.
+var summaryBackoff = task.NewBackoff(1, 8)
 
 // DroppedMessage is the message of the event that counts the events which exceeded the limits.
 const DroppedMessage = "more client requests were refused, " +
@@ -53,7 +58,7 @@ func (b *limiter) add(e Event) {
 			b.lost++
 			return
 		}
-		k = &kind{wait: 1, left: 1}
+		k = &kind{wait: summaryBackoff.Min, left: summaryBackoff.Min}
 		b.kinds[key] = k
 	}
 	isNew := k.last.Cause != e.Cause && k.immediate < variantsMax ||
@@ -90,7 +95,7 @@ func (b *limiter) nextPeriod() {
 			delete(b.kinds, key)
 		case b.lines < linesMax/2:
 			b.line(k.last, k.suppressed)
-			k.wait = min(2*k.wait, waitMax)
+			k.wait = summaryBackoff.Next(k.wait)
 			k.suppressed, k.left = 0, k.wait
 		default:
 			k.left = 1 // Retry in the next period.

@@ -76,11 +76,11 @@ func TestFirstAtOnceThenCounted(t *testing.T) {
 	}
 }
 
-// Summaries of an endlessly repeated event back off to one per waitMax periods.
+// Summaries of an endlessly repeated event back off to one per summaryBackoff.Max periods.
 func TestSummariesBackOff(t *testing.T) {
 	p := newRecorder()
 	lines, events := 0, 0
-	const periods = 15 + 4*waitMax
+	periods := 15 + 4*summaryBackoff.Max
 	for range periods {
 		for range 100 {
 			p.add(refused("shop", "orders", "bad"))

@@ -23,10 +23,10 @@ const (
 	// evicted, because its connection detects when the peer goes down.
 	idleMax = time.Minute
 
-	redialMin   = 50 * time.Millisecond
-	redialMax   = 250 * time.Millisecond
 	fastFailMax = time.Second // a dial that fails more slowly does not prove that the peer is down
 )
+
+var redialBackoff = task.NewBackoff(50*time.Millisecond, 250*time.Millisecond)
 
 type queueKey struct {
 	addr   string
@@ -165,13 +165,13 @@ func (l *sendQueue) stopping() bool { return l.ctx.Err() != nil || l.n.isClosing
 func (l *sendQueue) run() {
 	defer l.cancel()
 	defer l.dropQueue()
-	pause := redialMin
+	pause := redialBackoff.Min
 frames:
 	for l.awaitFrames() {
 		k, err := l.dial()
 		down := false
 		for err == nil {
-			pause = redialMin
+			pause = redialBackoff.Min
 			isWrongBroker := l.serve(k)
 			if l.stopping() {
 				return
@@ -190,7 +190,7 @@ frames:
 		}
 		l.loggedDown = l.n.logDialError(l.addr, err) || l.loggedDown
 		l.n.pause(l.ctx, pause)
-		pause = min(2*pause, redialMax)
+		pause = redialBackoff.Next(pause)
 	}
 }
 
@@ -207,7 +207,7 @@ func (l *sendQueue) probe() (k *link, down bool, err error) {
 		l.n.pause(l.ctx, early)
 	}
 	began := clock.Elapsed()
-	l.nextProbe = began + redialMin
+	l.nextProbe = began + redialBackoff.Min
 	k, err = l.dial()
 	return k, err != nil && clock.Elapsed()-began < fastFailMax, err
 }

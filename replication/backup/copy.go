@@ -213,7 +213,7 @@ func (p *copier) read(ctx context.Context, j *job, dst []byte, r cut.ReadRequest
 			}
 			return nil, fmt.Errorf("%w: %w", errNeedsCut, err)
 		}
-		if err := p.pacer.sleep(ctx, backoff(attempt)); err != nil {
+		if err := p.pacer.sleep(ctx, backoff.After(attempt)); err != nil {
 			return nil, err
 		}
 	}

@@ -289,7 +289,7 @@ func (c *creation) run(ctx context.Context) error {
 	}
 }
 
-func (c *creation) pauseBeforeCut() time.Duration { return backoff(c.result.Cuts - 1) }
+func (c *creation) pauseBeforeCut() time.Duration { return backoff.After(c.result.Cuts - 1) }
 
 // copyCut takes a cut, stores its chunks, and returns its manifest.
 func (c *creation) copyCut(ctx context.Context) (m *Manifest, err error) {

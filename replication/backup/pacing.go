@@ -12,17 +12,13 @@ import (
 )
 
 const (
-	// backoffMin and backoffMax bound the pause before another attempt.
-	backoffMin = 50 * time.Millisecond
-	backoffMax = 2 * time.Second
 	// cleanupTimeout limits each step that runs even after a cancellation.
 	cleanupTimeout = 10 * time.Second
 	// waitSliceMax is the longest that an inline pacer waits without looking at its chores.
 	waitSliceMax = 5 * time.Second
 )
 
-// backoff returns the pause after the given number of earlier pauses.
-func backoff(attempt int) time.Duration { return min(backoffMin<<min(attempt, 10), backoffMax) }
+var backoff = task.NewBackoff(50*time.Millisecond, 2*time.Second)
 
 // pacer does all waiting of a command, and runs its periodic chores. An inline pacer has no
 // goroutines or timers. It runs the chores when the command waits or calls poll.
@@ -111,7 +107,7 @@ func (p *pacer) retry(
 		if left <= 0 {
 			return fmt.Errorf("no progress for %v: %w", timeout, err)
 		}
-		if err := p.sleep(ctx, min(left, backoff(attempt))); err != nil {
+		if err := p.sleep(ctx, min(left, backoff.After(attempt))); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -25,7 +26,7 @@ import (
 const (
 	// checkBytes is how much of a log one Scrub call verifies while it holds the segments.
 	checkBytes = 4 << 20
-	// repairPauseMax caps the exponential backoff between attempts, which starts at one second.
+	// repairPauseMax caps the pause between attempts.
 	repairPauseMax = 8 * time.Second
 	// unexplainedPause is how long a member stays out of service if a read has met corruption, a check
 	// of its logs finds none, and no rebuild is possible. reopenedPause applies instead if reopening
@@ -34,6 +35,8 @@ const (
 	// neededPause replaces unexplainedPause while the Raft group accepts no writes.
 	neededPause = 5 * time.Second
 )
+
+var repairBackoff = task.NewBackoff(ticksIn(time.Second), ticksIn(repairPauseMax))
 
 // repairs is the state of a broker's repairs.
 type repairs struct {
@@ -160,7 +163,7 @@ func (b *Broker) repairMember(
 		delete(b.repairs.work, r)
 		return
 	}
-	w.pause = min(max(2*w.pause, ticksIn(time.Second)), ticksIn(repairPauseMax))
+	w.pause = repairBackoff.Next(w.pause)
 	w.retryAt = b.now() + w.pause
 	b.fallBack(id, r, w)
 }
@@ -366,7 +369,7 @@ func (b *Broker) requestReopen(id metadata.ReplicaGroupID, r *runner) bool {
 // it.
 func (b *Broker) fallBack(id metadata.ReplicaGroupID, r *runner, w *repairWork) {
 	i := slices.IndexFunc(w.suspects, func(s suspect) bool {
-		return s.err != nil && (s.log.id != raftLogID || w.pause == ticksIn(repairPauseMax))
+		return s.err != nil && (s.log.id != raftLogID || w.pause == repairBackoff.Max)
 	})
 	if i < 0 && len(w.suspects) > 0 {
 		// Only transient read errors or a Raft log that is being rewritten remain.

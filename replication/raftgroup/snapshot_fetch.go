@@ -4,6 +4,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -16,6 +17,9 @@ import (
 // A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 // A staging log holds a partition's scheduled records until they are due. A replica is blank if it
 // cannot rebuild its producer state, as after Replica.Reset.
+
+// fetchBackoff gives the timeouts of the requests in a snapshot transfer.
+var fetchBackoff = task.NewBackoff[tick](electionTicks, 4*electionTicks)
 
 // fetch is the receiver's state of a snapshot transfer from one leader in one term.
 type fetch struct {
@@ -93,7 +97,7 @@ func (g *Group) tickFetch() error {
 		return g.handleError(g.requestChunk())
 	case g.now-f.sentAt < f.timeout:
 	case f.outstanding != nil:
-		f.timeout = min(2*f.timeout, fetchTimeoutTicksMax)
+		f.timeout = fetchBackoff.Next(f.timeout)
 		g.sendRequest(f.outstanding)
 	case f.snapshot == nil || len(f.todo) == 0:
 		g.requestSnapshot()

@@ -91,7 +91,7 @@ func (g *Group) tickPause() error {
 	case g.mayCopy():
 		g.requestSnapshot()
 	case len(p.todo) > 0:
-		if g.now-f.sentAt >= fetchTimeoutTicksMax { // The source may have deleted the partition.
+		if g.now-f.sentAt >= fetchBackoff.Max { // The source may have deleted the partition.
 			p.todo = p.todo[1:]
 			return g.probeNext()
 		}

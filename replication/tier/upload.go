@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -16,13 +17,13 @@ import (
 const (
 	// roundObjectsMax limits the data objects of one commit, and so the work that a failure undoes.
 	roundObjectsMax = 8
-	// retryMax limits the pause after failed rounds.
-	retryMax = 15 * time.Second
 	// readBytesMax limits one read of the local log, so that commits get their turn at the disk.
 	readBytesMax = 1 << 20
 	// footerBytesUsual is the room that an upload's buffer has for the footer.
 	footerBytesUsual = 64 << 10
 )
+
+var uploadBackoff = task.NewBackoff(tickInterval, 15*time.Second)
 
 // uploader is the state of a partition's uploads. The goroutine that has set isBusy owns it.
 type uploader struct {
@@ -63,7 +64,7 @@ func (p *Partition) Upload(ctx context.Context) (hasCommitted bool, _ error) {
 	}
 	problem := err
 	if err != nil {
-		u.pause = min(max(2*u.pause, tickInterval), retryMax)
+		u.pause = uploadBackoff.Next(u.pause)
 		u.retryAt = p.s.o.Clock.Elapsed() + u.pause
 		p.s.counters.uploadErrors.Add(1)
 	} else {

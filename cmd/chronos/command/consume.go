@@ -199,10 +199,10 @@ func (c *recordReader) run(ctx context.Context) error {
 	merge := stream.NewMerge(c.span.from, c.span.initialEnds)
 	probes := prober{
 		client: c.client, span: c.span, merge: merge, committed: c.committed, clock: c.clock,
-		quiet: quietMin, heardAt: c.clock.Now(),
+		quiet: quietBackoff.Min, heardAt: c.clock.Now(),
 	}
 	for !c.span.isOver(merge) {
-		wait, cancel := context.WithTimeout(ctx, quietMin/4)
+		wait, cancel := context.WithTimeout(ctx, quietBackoff.Min/4)
 		fetches := c.client.PollFetches(wait)
 		cancel()
 		if ctx.Err() != nil {

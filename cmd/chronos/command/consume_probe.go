@@ -17,6 +17,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -24,14 +25,15 @@ import (
 // retries. Its silence may thus mean a slow link, an outage, or a tail that is compacted, aborted
 // or deleted. A probe fetches from the leaders itself, and only their responses end a partition.
 const (
-	// The silence before a probe doubles within these bounds whenever a probe has found records,
-	// because those cross a slow link twice.
-	quietMin, quietMax = time.Second, 16 * time.Second
 	// outageMax is how long probes may fail before the command does. It outlasts a failover.
 	outageMax = 20 * time.Second
 	// probeBytes limits the response to a probe, except for its first batch.
 	probeBytes = 1 << 20
 )
+
+// quietBackoff lengthens the silence before a probe whenever a probe has found records, because
+// those cross a slow link twice.
+var quietBackoff = task.NewBackoff(time.Second, 16*time.Second)
 
 var errWithheld = service.Errorf("the broker returns no records, although the partition has more")
 
@@ -169,7 +171,7 @@ func (p *prober) apply(
 		return read.Err
 	case next > from:
 		if len(read.Records) > 0 {
-			p.quiet = min(2*p.quiet, quietMax)
+			p.quiet = quietBackoff.Next(p.quiet)
 		}
 		read.EachRecord(p.merge.Add)
 		p.merge.SkipTo(tp, next)

@@ -60,7 +60,7 @@ func (r *route) join(sourceCluster string) (m *member, err error) {
 }
 
 func (m *member) leave(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backoffMax)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backoff.Max)
 	defer cancel()
 	_ = m.client.LeaveGroupContext(ctx) // Otherwise the session times out.
 	m.abandon()
@@ -121,7 +121,7 @@ func (r *route) checkStandby(ctx context.Context, m *member, sourceCluster strin
 
 // sourcesOf returns the source cluster of each member of a route's group, or none after a failure.
 func sourcesOf(ctx context.Context, c *kgo.Client, group string) (all []string, isStable bool) {
-	ctx, cancel := context.WithTimeout(ctx, backoffMax)
+	ctx, cancel := context.WithTimeout(ctx, backoff.Max)
 	defer cancel()
 	groups, _ := kadm.NewClient(c).DescribeGroups(ctx, group)
 	for _, m := range groups[group].Members {

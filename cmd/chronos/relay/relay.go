@@ -21,13 +21,14 @@ import (
 const DefaultName = "chronos-relay"
 
 const (
-	// The pause after a failed session doubles from backoffMin to backoffMax.
-	backoffMin, backoffMax = 50 * time.Millisecond, 2 * time.Second
 	// yieldAfter is how long a source may fail before the instance lets a standby try.
 	yieldAfter = 30 * time.Second
 	// The routes of a direction share roundBytesMax for their rounds, but each gets routeBytesMin.
 	roundBytesMax, routeBytesMin = 8 << 20, 1 << 20
 )
+
+// backoff gives the pause after a failed session.
+var backoff = task.NewBackoff(50*time.Millisecond, 2*time.Second)
 
 // Cluster connects to one side of a relay.
 type Cluster interface {
@@ -192,7 +193,7 @@ func (r *route) serve(ctx context.Context, v view) error {
 			return err
 		}
 		r.report(ctx, err)
-		if pause = min(max(2*pause, backoffMin), backoffMax); r.o.Clock.Elapsed()-began > backoffMax {
+		if pause = backoff.Next(pause); r.o.Clock.Elapsed()-began > backoff.Max {
 			pause = 0
 		}
 	}

@@ -99,7 +99,7 @@ func (t *transactions) retry(ctx context.Context, step string, try func() (int16
 			return err
 		}
 		if !errors.Is(err, kerr.ConcurrentTransactions) {
-			t.coordinator, pause = nil, max(pause, backoffMin)
+			t.coordinator, pause = nil, max(pause, backoff.Min)
 		}
 	}
 }

@@ -26,8 +26,8 @@ const (
 )
 
 var quickRetries = []kgo.Opt{
-	kgo.RequestRetries(3), kgo.MetadataMinAge(backoffMin), kgo.DisableClientMetrics(),
-	kgo.RetryBackoffFn(func(int) time.Duration { return backoffMin }),
+	kgo.RequestRetries(3), kgo.MetadataMinAge(backoff.Min), kgo.DisableClientMetrics(),
+	kgo.RetryBackoffFn(func(int) time.Duration { return backoff.Min }),
 }
 
 type leader struct{ broker, epoch int32 }

@@ -155,10 +155,10 @@ func (w *writer) recover(ctx context.Context, failure error) error {
 	}
 	w.failedSince = cmp.Or(w.failedSince, w.clock.Elapsed())
 	lasted := w.clock.Elapsed() - w.failedSince
-	if lasted > backoffMax {
+	if lasted > backoff.Max {
 		w.onRetry(failure)
 	}
-	pause := min(max(lasted/4, backoffMin), heartbeatInterval)
+	pause := min(max(lasted/4, backoff.Min), heartbeatInterval)
 	if lasted > transactionTimeout || !task.Sleep(w.clock, pause, ctx.Done()) {
 		return failure
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // Outage is how strongly a failure suggests that the next job would fail too.
@@ -24,10 +25,7 @@ const (
 const (
 	// The brake engages when this many different jobs have failed in a row.
 	suspectedJobs, unavailableJobs = 10, 3
-	// A pause doubles from pauseMin with each round of probes. The probes of a round double too,
-	// unless they cannot tell more than a single one, or use attempts. The pause then grows longer.
-	pauseMin, pauseMax, lonePauseMax = 500 * time.Millisecond, 4 * time.Second, 30 * time.Second
-	probesMax                        = 64
+	probesMax                      = 64 // of one round
 	// A job is put off for half as long as the outage has lasted, within these bounds. The probes
 	// thus get past the failing jobs to those that are untried.
 	putOffMin, putOffMax = time.Second, 5 * time.Minute
@@ -37,6 +35,13 @@ const (
 	suspectedEvery, unavailableEvery = 2 * time.Second, 30 * time.Second
 	// failedMax bounds the failed jobs that the brake remembers.
 	failedMax = 1 << 16
+)
+
+// A pause doubles with each round of probes. The probes of a round double too, unless they cannot
+// tell more than a single one, or use attempts. The pause then grows longer.
+var (
+	roundBackoff = task.NewBackoff(500*time.Millisecond, 4*time.Second)
+	loneBackoff  = task.NewBackoff(roundBackoff.Min, 30*time.Second)
 )
 
 // brake tells an outage of the jobs' destination from jobs that fail by their own fault. It engages
@@ -185,11 +190,11 @@ func (b *brake) countProbe(isLone bool, now time.Duration) (hasPaused bool) {
 	}
 	switch {
 	case b.pause == 0:
-		b.pause, b.probes = pauseMin, 1
+		b.pause, b.probes = roundBackoff.Min, 1
 	case isLone:
-		b.pause, b.probes = min(2*b.pause, lonePauseMax), 1
+		b.pause, b.probes = loneBackoff.Next(b.pause), 1
 	default:
-		b.pause, b.probes = min(2*b.pause, pauseMax), min(2*b.probes, probesMax)
+		b.pause, b.probes = roundBackoff.Next(b.pause), min(2*b.probes, probesMax)
 	}
 	b.resumeAt, b.probed = now+b.pause, 0
 	return true

@@ -382,10 +382,10 @@ func TestOutageCostsFewAttempts(t *testing.T) {
 			return Result{Status: kgo.AckRelease, Summary: "down", Outage: Unavailable}
 		})
 		s.wait(outage)
-		if len(s.jobs()) > concurrency+unavailableJobs+6+int(outage/lonePauseMax) {
+		if len(s.jobs()) > concurrency+unavailableJobs+6+int(outage/loneBackoff.Max) {
 			t.Errorf("the outage has cost %d attempts", len(s.jobs()))
 		}
-		s.wait(lonePauseMax + 2*time.Second)
+		s.wait(loneBackoff.Max + 2*time.Second)
 		if s.count(-1, isDone) != 1500 {
 			t.Errorf("%d jobs are done after the outage", s.count(-1, isDone))
 		}

@@ -85,7 +85,7 @@ func (g *group) refreshLoop() {
 			q.route()
 			q.attend()
 		}
-		if pause = nextPause(pause); isLoaded {
+		if pause = backoff.Next(pause); isLoaded {
 			pause = RefreshEvery
 		}
 		if isOver || !task.Sleep(n.o.Clock, pause, n.stopping.Done()) {

@@ -69,7 +69,7 @@ func (l *leader) noteLocked(err error) {
 	if err == nil || l.isPausing || l.isReplaced {
 		return
 	}
-	pause := nextPause(l.pause)
+	pause := backoff.Next(l.pause)
 	l.pause, l.isPausing = pause, true
 	n.spawnLocked(func() {
 		if task.Sleep(n.o.Clock, pause, l.q.ctx.Done()) {

@@ -37,9 +37,10 @@ const (
 	pollsPerFree = 15
 	// closeGrace is how long Close lets settlements and responses finish.
 	closeGrace = 2 * time.Second
-	// The pause before a failed request to another broker is repeated doubles within these bounds.
-	retryMin, retryMax = 10 * time.Millisecond, 250 * time.Millisecond
 )
+
+// backoff gives the pause before a failed request to another broker is repeated.
+var backoff = task.NewBackoff(10*time.Millisecond, 250*time.Millisecond)
 
 // Options configures a Node. All fields are required.
 type Options struct {
@@ -131,8 +132,6 @@ func (n *Node) now() time.Duration {
 	_, running := n.o.Clock.Read()
 	return running
 }
-
-func nextPause(last time.Duration) time.Duration { return min(max(2*last, retryMin), retryMax) }
 
 // enter registers a request, which must end with leave.
 func (n *Node) enter(groupID string, c *Caller, isPoll bool) (*group, error) {

@@ -88,7 +88,7 @@ func (g *group) settle(all []Settlement) (Settled, error) {
 			}
 			isComplete, failure = p.copyTo(&s, tries > 0) && isComplete, cmp.Or(p.err, failure)
 		}
-		if pause = nextPause(pause); isComplete {
+		if pause = backoff.Next(pause); isComplete {
 			return s, nil
 		}
 		if n.now() >= end || tries > 0 && n.o.Backend.IsIsolated() {

@@ -1,3 +1,3 @@
-// Package task starts, wakes and stops background goroutines. It has no retry policy: each caller
-// chooses its pauses, and the clock that measures them.
+// Package task starts, wakes and stops background goroutines. Backoff doubles the pause between
+// retries. Each caller chooses its bounds, and the clock that measures the pauses.
 package task

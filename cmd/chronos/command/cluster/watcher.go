@@ -20,8 +20,6 @@ import (
 )
 
 const (
-	// The pause between two polls doubles from pauseMin to pauseMax, so short work ends promptly.
-	pauseMin, pauseMax = 50 * time.Millisecond, 500 * time.Millisecond
 	// quietFor is how long a watcher shows nothing at first, and how long polls may fail unnoticed.
 	quietFor = time.Second
 	// Without a terminal, a watcher prints a line every lineEvery. If the reason for waiting has
@@ -30,6 +28,9 @@ const (
 	// contactTimeout is how long a watcher tries to find a broker that has current information.
 	contactTimeout = 2 * time.Minute
 )
+
+// pollBackoff begins low, so that short work ends promptly.
+var pollBackoff = task.NewBackoff(50*time.Millisecond, 500*time.Millisecond)
 
 var errStale = errors.New("the broker has no contact with a controller")
 
@@ -75,7 +76,7 @@ func (w *watcher) watch(
 	began := w.clock.Elapsed()
 	seenAt := began
 	w.lineAt = began - lineEvery
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+	for pause := pollBackoff.Min; ; pause = pollBackoff.Next(pause) {
 		pollCtx, cancel := context.WithTimeout(ctx, pollTimeout)
 		o, err := observe(pollCtx)
 		cancel()

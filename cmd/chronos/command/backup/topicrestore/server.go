@@ -17,8 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// backoffMin and backoffMax bound the pause before another attempt.
-const backoffMin, backoffMax = 50 * time.Millisecond, time.Second
+var backoff = task.NewBackoff(50*time.Millisecond, time.Second)
 
 // API is the HTTP API of a server or a cluster. *remote.HTTPClient documents the methods.
 type API interface {
@@ -58,7 +57,7 @@ func (s *Server) call(ctx context.Context, method, path string, body, into any) 
 		s.OnWait(err)
 		s.hasMoved.Store(true)
 		s.API.LeaveBroker() // It may be cut off from the others.
-		if err := s.sleep(ctx, min(backoffMin<<min(attempt, 10), backoffMax)); err != nil {
+		if err := s.sleep(ctx, backoff.After(attempt)); err != nil {
 			return err
 		}
 	}
