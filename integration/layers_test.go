@@ -39,8 +39,8 @@ var layers = map[string]int{
 	"replication/raftgroup": 7, "replication/batchorder": 7, "replication/backup/cut": 7, "replication/backup": 8,
 	"replication/partition": 8, "replication/inspect": 8, "replication/tier": 8, "replication/cluster/topology": 8,
 	"replication/cluster": 9, "replication/pending": 9, "replication/reassign": 9, "replication/backup/cutter": 9,
-	"replication/backup/intake": 9,
-	"replication":               10, "replication/backup/restore": 10, "groups": 10,
+	"replication/backup/intake": 9, "replication/upkeep": 9,
+	"replication": 10, "replication/backup/restore": 10, "groups": 10,
 
 	"groups/coordinators": 11, "groups/queues": 11, "groups/queues/jobs": 11,
 

@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/upkeep"
 )
 
 // compacted makes the node's topic a compacted one.
@@ -335,8 +336,7 @@ func TestCompactionWithoutFDs(t *testing.T) {
 func TestCleanerRunsPeriodically(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
-	c := n.cleaner
-	c.tasks.Go(c.run) // stopped and waited for by Close
+	n.cleaner.Start() // stopped and waited for by Close
 	for i := range 3 {
 		n.fill(10)
 		n.clock.WaitArmed(1)
@@ -388,12 +388,12 @@ func TestCloseInterruptsThrottling(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
 	n.fill(10)
-	n.cleaner.throttle.bytesPerSecond = 1
+	throttle := &upkeep.Throttler{Clock: n.clock, BytesPerSecond: 1}
 	p := n.part()
 	plan, _ := p.PlanCompaction()
 	ended := make(chan error, 1)
 	go func() {
-		_, err := p.Compact(plan.To, partition.CompactionRequest{Throttle: n.cleaner.throttle.wait})
+		_, err := p.Compact(plan.To, partition.CompactionRequest{Throttle: throttle.Wait})
 		ended <- err
 	}()
 	n.clock.WaitArmed(1)
@@ -402,37 +402,5 @@ func TestCloseInterruptsThrottling(t *testing.T) {
 	}
 	if err := <-ended; err != nil {
 		t.Fatal(err)
-	}
-}
-
-func TestThrottler(t *testing.T) {
-	manual := clock.NewManual(time.UnixMilli(1_000_000))
-	quit := make(chan struct{})
-	p := &throttler{clock: manual, bytesPerSecond: 1000, quit: quit}
-	if !p.wait(10, nil) { // 10 ms: too short to wait for
-		t.Fatal("wait returned false")
-	}
-	done := make(chan bool)
-	go func() { done <- p.wait(990, nil) }()
-	manual.WaitArmed(1)
-	manual.Advance(999 * time.Millisecond)
-	select {
-	case <-done:
-		t.Fatal("1000 bytes took less than a second")
-	default:
-	}
-	manual.Advance(time.Millisecond)
-	if !<-done {
-		t.Fatal("wait returned false after sleeping")
-	}
-	go func() { done <- p.wait(1<<30, nil) }()
-	manual.WaitArmed(1)
-	close(quit)
-	if <-done {
-		t.Fatal("wait returned true after quit")
-	}
-	free := &throttler{clock: manual, quit: make(chan struct{})}
-	if !free.wait(1<<40, nil) {
-		t.Fatal("wait returned false without a limit")
 	}
 }

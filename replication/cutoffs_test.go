@@ -397,7 +397,7 @@ func TestALaterBatchIsNotAcknowledgedBeforeAPropagation(t *testing.T) {
 			if retry.IsDone() {
 				t.Error("its retry is acknowledged first")
 			}
-			n.propagator.request(n.at(1))
+			n.propagator.Request(n.at(1))
 			n.idle()
 			if !retry.IsDone() {
 				t.Error("it is never acknowledged")

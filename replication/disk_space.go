@@ -117,7 +117,7 @@ func (k *diskKeeper) run() {
 		}
 		wasFailing = err != nil
 		if now >= reclaimAt && m.isAnyDiskFull() {
-			m.keeper.requestRetention()
+			m.keeper.RequestRetention()
 			reclaimAt = now + reclaimInterval
 		}
 		if m.reserve.Level() == space.Ample {

@@ -3,9 +3,9 @@
 //
 // A Manager opens the directory, and holds the metadata (package metadata) and one
 // partition.Partition for each partition. It creates, changes and deletes topics. It also owns the
-// background jobs: checkpoints, retention, compaction, the scrub and the clock state. Batches do
-// not pass through the Manager. A request only looks up its partition here, and continues in
-// package partition.
+// background jobs: those of package upkeep, the scrub and the clock state. Batches do not pass
+// through the Manager. A request only looks up its partition here, and continues in package
+// partition.
 //
 // A partition has two logs. Consumers read the partition log. The hidden staging log stores
 // scheduled records, which are pending until the partition's schedule delivers them to the

@@ -36,7 +36,8 @@ func (n *node) openOver(disk vfs.FS, failures *[]error) {
 	n.t.Helper()
 	m, err := Open(Options{
 		DataDir: "/data", FS: disk, Clock: n.clock, Manual: true, DiskReserve: n.diskReserve,
-		OnFailure: func(err error) { *failures = append(*failures, err) },
+		TailBytesMax: n.tailBytesMax,
+		OnFailure:    func(err error) { *failures = append(*failures, err) },
 	})
 	if err != nil {
 		n.t.Fatal(err)

@@ -52,9 +52,13 @@ func (f syncCountingFile) SyncData() error {
 	return f.LogFile.SyncData()
 }
 
+// tailTarget is the smallest Options.TailBytesMax.
+const tailTarget = 1 << 20
+
 func startCountingUpkeep(t *testing.T, partitions int32) (*node, *upkeepFS) {
 	t.Helper()
 	n := &node{t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
+	n.tailBytesMax = tailTarget
 	disk := &upkeepFS{Faulty: vfs.NewFaulty(n.fs)}
 	n.openOver(disk, new([]error))
 	t.Cleanup(func() { _ = n.Manager.Close() }) // A test may have closed it.
@@ -66,13 +70,23 @@ func startCountingUpkeep(t *testing.T, partitions int32) (*node, *upkeepFS) {
 	return n, disk
 }
 
+func (n *node) tailBytes() int64 {
+	sum, _, _ := n.keeper.Backlog()
+	return sum
+}
+
+func (n *node) isFlushing() bool {
+	_, _, isFlushing := n.keeper.Backlog()
+	return isFlushing
+}
+
 // keepMinute does what the housekeeper's timers cause in one minute.
 func (n *node) keepMinute() {
-	n.keeper.ageTails()
-	for range tailRound / trickleInterval {
-		n.keeper.trickle()
+	n.keeper.AgeTails()
+	for range 60 {
+		n.keeper.Trickle()
 	}
-	for n.keeper.flushes.Load() > 0 { // Wait for the flush of the index.
+	for n.isFlushing() { // Wait for the flush of the index.
 		runtime.Gosched()
 	}
 }
@@ -112,7 +126,7 @@ func TestSlowPartitionsCostAtMostOneSyncAMinute(t *testing.T) {
 			if syncs > partitions*minutes {
 				t.Errorf("%d syncs for %d partitions in %d minutes", syncs, partitions, minutes)
 			}
-			if left := nodes[i].keeper.tails.bytes.Load(); left != 0 {
+			if left := nodes[i].tailBytes(); left != 0 {
 				t.Errorf("tails of %d bytes have outlived their greatest age", left)
 			}
 		}
@@ -139,7 +153,7 @@ func TestSlowPartitionsCostAtMostOneSyncAMinute(t *testing.T) {
 
 // TestCheckpointsUnderLoad scales all sizes down by 1,024, and writes to the partitions in turn.
 func TestCheckpointsUnderLoad(t *testing.T) {
-	const target, spacing = 1 << 20, (1 << 20) / checkpointsPerTarget
+	const target, spacing = tailTarget, tailTarget / 64
 	for _, tc := range []struct {
 		name               string
 		partitions         int32
@@ -153,15 +167,14 @@ func TestCheckpointsUnderLoad(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n, disk := startCountingUpkeep(t, tc.partitions)
-			n.Manager.o.TailBytesMax = target
 			k, sinceLast := n.keeper, 0
 			for i := range tc.total / (tc.recordBytes + 70) {
 				n.appendBytes(int32(i)%tc.partitions, tc.recordBytes)
 				sinceLast += tc.recordBytes + 100
-				for len(k.wake) > 0 {
-					<-k.wake
+				for len(k.Wake) > 0 {
+					<-k.Wake
 					before := disk.checkpoints.Load()
-					k.keepPace()
+					k.KeepPace()
 					if disk.checkpoints.Load() == before {
 						continue
 					}
@@ -170,7 +183,7 @@ func TestCheckpointsUnderLoad(t *testing.T) {
 					}
 					sinceLast = 0
 				}
-				if sum := k.tails.bytes.Load(); sum > tc.tailsMax {
+				if sum := n.tailBytes(); sum > tc.tailsMax {
 					t.Fatalf("the tails have %d bytes, want at most %d", sum, tc.tailsMax)
 				}
 			}
@@ -185,7 +198,6 @@ func TestCheckpointsUnderLoad(t *testing.T) {
 // without a pause down to the bound, and then one a second down to the target.
 func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 	n, _ := startCountingUpkeep(t, 10)
-	n.Manager.o.TailBytesMax = 1 << 20
 	for i := range int32(10) {
 		n.appendBytes(i, int(i+1)*100_000)
 	}
@@ -199,21 +211,21 @@ func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 				t.Fatalf("partition %d has a tail of %d bytes; want only the %d shortest", i, n.at(i).TailBytes(), count)
 			}
 		}
-		if k.tails.bytes.Load() != sum {
-			t.Errorf("%d bytes are counted, the partitions have %d", k.tails.bytes.Load(), sum)
+		if n.tailBytes() != sum {
+			t.Errorf("%d bytes are counted, the partitions have %d", n.tailBytes(), sum)
 		}
 	}
-	for len(k.wake) > 0 {
-		<-k.wake
-		k.keepPace()
+	for len(k.Wake) > 0 {
+		<-k.Wake
+		k.KeepPace()
 	}
 	wantTails(8)
-	k.trickle()
+	k.Trickle()
 	wantTails(7)
 	n.keepMinute()
 	wantTails(4)
-	if err := n.Manager.Close(); err != nil || k.tails.bytes.Load() != 0 {
-		t.Errorf("%d bytes are left when all is closed: %v", k.tails.bytes.Load(), err)
+	if err := n.Manager.Close(); err != nil || n.tailBytes() != 0 {
+		t.Errorf("%d bytes are left when all is closed: %v", n.tailBytes(), err)
 	}
 }
 
@@ -249,12 +261,10 @@ func TestSealedStagingSegmentsGetACheckpoint(t *testing.T) {
 // TestHousekeeperTimers runs the goroutine, whose timers must checkpoint an old tail.
 func TestHousekeeperTimers(t *testing.T) {
 	n, disk := startCountingUpkeep(t, 1)
-	k, timers := n.keeper, clock.NewManual(n.clock.Now())
 	n.put(rec{value: "a"})
-	n.Manager.o.Clock = timers
-	k.tasks.Go(k.run)
+	n.keeper.Start()
 	for deadline := time.Now().Add(time.Minute); disk.checkpoints.Load() == 0; runtime.Gosched() {
-		timers.Advance(time.Second)
+		n.clock.Advance(time.Second)
 		if time.Now().After(deadline) {
 			t.Fatal("the tail got no checkpoint")
 		}

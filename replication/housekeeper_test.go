@@ -101,14 +101,14 @@ func TestHousekeepingOnAFullDisk(t *testing.T) {
 	}
 	k := n.Manager.keeper
 	for range 2 {
-		k.requestCheckpoint(n.part())
-		k.checkpoints()
+		k.RequestCheckpoint(n.part())
+		k.Checkpoints()
 		n.sendIDs(n.part().LogEnd(), fmt.Sprint("id", n.part().LogEnd()))
 	}
-	if k.flushes.Load() == 0 {
+	if !n.isFlushing() {
 		t.Fatal("the index did not wait, the test shows nothing")
 	}
-	k.retention()
+	k.Retention()
 	if n.part().LogStart() == 0 {
 		t.Error("nothing was deleted")
 	}

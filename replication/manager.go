@@ -26,6 +26,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/replication/scrub"
 	"github.com/chronosdb/chronosdb/replication/tier"
+	"github.com/chronosdb/chronosdb/replication/upkeep"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -56,12 +57,12 @@ type Manager struct {
 	image         atomic.Pointer[metadata.Image] // published once its topics are open
 	guard         *clock.Guard                   // Open installs it as o.Clock
 	clocks        *clockKeeper
-	keeper        *housekeeper
-	cleaner       *cleaner
+	keeper        *upkeep.Housekeeper
+	cleaner       *upkeep.Cleaner
 	eraser        *eraser
-	saver         *worker // saves message IDs to the index
-	propagator    *worker // propagates cancellations and replacements
-	holdChecker   *worker // releases recurring records whose edit has not arrived
+	saver         *upkeep.Worker // saves message IDs to the index
+	propagator    *upkeep.Worker // propagates cancellations and replacements
+	holdChecker   *upkeep.Worker // releases recurring records whose edit has not arrived
 	reopener      *reopener
 	scrubber      *scrub.Scrubber
 	broker        *cluster.Broker // nil on a single node

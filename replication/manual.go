@@ -42,10 +42,10 @@ func (m *Manager) DeliverOnce() (worked bool, err error) {
 		}
 		worked = worked || w
 	}
-	if m.propagator.hasRequests() && m.propagator.serveRequests() {
+	if m.propagator.HasRequests() && m.propagator.ServeRequests() {
 		worked = true
 	}
-	if m.holdChecker.hasRequests() && m.holdChecker.serveRequests() {
+	if m.holdChecker.HasRequests() && m.holdChecker.ServeRequests() {
 		worked = true
 	}
 	return worked, nil
@@ -110,18 +110,18 @@ func (m *Manager) CollectShared() (copied int64, err error) {
 }
 
 // CompactAll compacts every eligible partition. It requires Options.Manual.
-func (m *Manager) CompactAll() { m.cleaner.compactAll() }
+func (m *Manager) CompactAll() { m.cleaner.CompactAll() }
 
 // CleanStaging cleans each staging log that has enough finished records. It requires
 // Options.Manual.
 func (m *Manager) CleanStaging() {
-	m.cleaner.checkDisk()
-	m.cleaner.cleanStaging()
+	m.cleaner.CheckDisk()
+	m.cleaner.CleanStaging()
 }
 
 // SweepIDs removes expired message IDs in each partition whose sweep is due. It requires
 // Options.Manual.
-func (m *Manager) SweepIDs() { m.cleaner.sweepIDs() }
+func (m *Manager) SweepIDs() { m.cleaner.SweepIDs() }
 
 // CheckpointAll advances the recovery points of every partition. It requires Options.Manual.
 func (m *Manager) CheckpointAll() error {
@@ -130,12 +130,12 @@ func (m *Manager) CheckpointAll() error {
 			return err
 		}
 	}
-	return m.flushIndex()
+	return m.keeper.FlushIndex()
 }
 
 // FlushIndex makes the schedule index durable. It requires Options.Manual; otherwise the index is
 // flushed in the background.
-func (m *Manager) FlushIndex() error { return m.flushIndex() }
+func (m *Manager) FlushIndex() error { return m.keeper.FlushIndex() }
 
 // CheckIndex rebuilds every partition's schedule index from its two logs in the directory scratch,
 // and compares it with the live index. It requires an idle Manager with Options.Manual, because the

@@ -251,7 +251,7 @@ func TestDeleteRecordsWithIDsOnFullDisk(t *testing.T) {
 	if _, err := n.part().DeleteRecords(context.Background(), 50); !errors.Is(err, partition.ErrStorage) {
 		t.Fatalf("deleting the only durable copy of the IDs returned %v", err)
 	}
-	if _, ok := n.keeper.mu.requested[n.part()]; !ok {
+	if _, checkpoints, _ := n.keeper.Backlog(); checkpoints != 1 {
 		t.Error("no checkpoint is requested, so the next deletion would fail too")
 	}
 	disk.SetFree(-1)

@@ -122,7 +122,7 @@ func (n *node) compactAndDeliver() {
 		n.clock.Advance(8 * 24 * time.Hour) // Roll a segment for each record.
 		n.idle()
 	}
-	n.cleaner.compactAll()
+	n.CompactAll()
 	n.set("cleanup.policy", "delete")
 	n.append(n.batch(-1, -1, rec{value: "later", delay: at(5)}))
 	n.clock.Advance(time.Second)

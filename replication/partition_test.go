@@ -28,7 +28,8 @@ type node struct {
 	fs    *vfs.Crash
 	clock *clock.Manual
 	topic *metadata.Topic
-	// diskReserve applies to openOver.
+	// diskReserve and tailBytesMax apply to openOver.
+	tailBytesMax int64
 	diskReserve  int64
 	tiering      tier.Config
 	servesQueues bool

@@ -151,7 +151,7 @@ func TestRetryWaitsForPropagation(t *testing.T) {
 	if ack.IsDone() {
 		t.Error("the retry is acknowledged while the old record can still be delivered")
 	}
-	n.propagator.request(p)
+	n.propagator.Request(p)
 	n.idle()
 	if !ack.IsDone() {
 		t.Error("the retry is not acknowledged")

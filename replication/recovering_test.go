@@ -45,7 +45,7 @@ func (n *node) commitAcked(acks ...*progress.Ack) {
 	if err := n.CommitOnce(); err != nil {
 		n.t.Fatal(err)
 	}
-	n.propagator.serveRequests()
+	n.propagator.ServeRequests()
 	for i, ack := range acks {
 		if !ack.IsDone() {
 			n.t.Fatalf("batch %d is not acknowledged", i)

@@ -22,6 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/replication/scrub"
+	"github.com/chronosdb/chronosdb/replication/upkeep"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/alarm"
@@ -142,17 +143,14 @@ func (m *Manager) open(ctx context.Context) (err error) {
 		Manual: m.o.Manual, OnFailure: m.fail, Journal: m.journal, Buffers: m.buffers,
 		Sharing: m.sharing, Dir: m.dir,
 	})
-	m.keeper = newHousekeeper(m)
-	m.cleaner = newCleaner(m)
-	m.saver = newWorker(m, "saving message IDs", (*partition.Partition).SaveIDs)
-	m.propagator = newWorker(m, "propagating cancellations and replacements to other partitions",
-		(*partition.Partition).Propagate)
-	m.propagator.isConcurrent = m.broker != nil
-	m.holdChecker = newWorker(m, "releasing recurring records", (*partition.Partition).CheckHolds)
-	m.holdChecker.isConcurrent = true
-	m.reopener = newReopener(m)
+	m.newJobs()
 	m.remote = m.newRemote()
 	m.node = m.newPartitionNode()
+	m.cleaner = upkeep.NewCleaner(upkeep.CleanerOptions{
+		Clock: m.o.Clock, FS: m.o.FS, DataDir: m.o.DataDir, Schedules: m.node.Schedules,
+		Partitions: m.partitions, KnowsConfigs: m.knowsConfigs, Interval: m.o.CompactionInterval,
+		MapBytes: m.o.CompactionMapBytes, BytesPerSecond: m.o.CompactionBytesPerSecond,
+	})
 	m.incoming = m.newIntakeDisk()
 	if m.broker != nil {
 		err = m.broker.Open(m.node, m.store, &host{m, map[metadata.TopicID]bool{}}, m.cleanShutdown)
@@ -166,6 +164,24 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	m.saveInventory()
 	m.serve()
 	return nil
+}
+
+// newJobs creates the background jobs that partitions request.
+func (m *Manager) newJobs() {
+	m.keeper = upkeep.NewHousekeeper(upkeep.HousekeeperOptions{
+		Clock: m.o.Clock, Logger: m.o.Logger, Index: m.index, Inventory: m.inventory,
+		Partitions: m.partitions, KnowsConfigs: m.knowsConfigs, SaveClock: m.clocks.saveOrWarn,
+		RetentionLimits: m.retentionLimits, RetentionInterval: m.o.RetentionInterval,
+		TailBytesMax: m.o.TailBytesMax,
+	})
+	m.saver = upkeep.NewWorker(m.o.Clock, "saving message IDs", (*partition.Partition).SaveIDs)
+	m.propagator = upkeep.NewWorker(m.o.Clock,
+		"propagating cancellations and replacements to other partitions",
+		(*partition.Partition).Propagate)
+	m.holdChecker = upkeep.NewWorker(m.o.Clock, "releasing recurring records",
+		(*partition.Partition).CheckHolds)
+	m.propagator.IsConcurrent, m.holdChecker.IsConcurrent = m.broker != nil, true
+	m.reopener = newReopener(m)
 }
 
 // openSingleNode opens the partitions of a node that is not part of a cluster.
@@ -197,20 +213,22 @@ func (m *Manager) serve() {
 	m.mu.Unlock()
 	m.diskKeeper = startDiskKeeper(m)
 	m.propagateAtStart(m.partitions()...)
-	m.saver.start()
-	m.propagator.start()
-	m.holdChecker.start()
+	if !m.o.Manual {
+		m.saver.Start()
+		m.propagator.Start()
+		m.holdChecker.Start()
+	}
 	m.startSchedules()
 	for _, t := range m.Image().Topics() {
 		all := m.partitionsOf(t)
 		m.pauseNewPartitions(all, all)
 	}
 	m.clocks.start()
-	m.keeper.start()
-	m.cleaner.start()
 	m.eraser = startEraser(m)
 	m.startRemote()
 	if !m.o.Manual {
+		m.keeper.Start()
+		m.cleaner.Start()
 		m.scrubber.Start()
 	}
 	m.cuts = cutter.New(cutter.Options{
@@ -243,9 +261,9 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Alarms: alarm.NewSet(m.guard), Schedules: timer.NewResources(m.o.ScheduleLimits),
 		Background: m.background, Reserve: m.reserve, Sharing: m.sharing, Tier: m.remote,
 		Inventory: m.inventory, OnFailure: m.fail, OnOffline: m.takeOffline,
-		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
-		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,
-		RequestHoldCheck: m.holdChecker.request,
+		OnTail: m.keeper.AddTail, RequestCheckpoint: m.keeper.RequestCheckpoint,
+		RequestIDSave: m.saver.Request, RequestPropagation: m.propagator.Request,
+		RequestHoldCheck: m.holdChecker.Request,
 		CommitOnce:       m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, Jobs: task.NewGroup(),
 		Queues:   partition.NewQueues(m.o.ServesQueues),
@@ -379,8 +397,8 @@ func (m *Manager) openSlots(todo []openTask) {
 func (m *Manager) propagateAtStart(partitions ...*partition.Partition) {
 	for _, p := range partitions {
 		if err := p.PropagateAtStart(); err != nil {
-			p.JobFailed(m.propagator.name, err)
-			m.propagator.request(p)
+			p.JobFailed(m.propagator.Name, err)
+			m.propagator.Request(p)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func (m *Manager) stopJobs() {
 		m.reopener.tasks.Stop()
 	}
 	if m.cleaner != nil {
-		m.cleaner.tasks.Stop()
+		m.cleaner.Stop()
 	}
 	if m.eraser != nil {
 		m.eraser.tasks.Stop()
@@ -100,17 +100,11 @@ func (m *Manager) stopJobs() {
 	if m.clocks != nil {
 		m.clocks.tasks.Stop()
 	}
-	if m.keeper != nil {
-		m.keeper.tasks.Stop()
-	}
-	if m.saver != nil {
-		m.saver.tasks.Stop()
-	}
-	if m.holdChecker != nil {
-		m.holdChecker.tasks.Stop()
-	}
-	if m.propagator != nil {
-		m.propagator.tasks.Stop()
+	if m.keeper != nil { // newJobs creates these together.
+		m.keeper.Stop()
+		m.saver.Stop()
+		m.holdChecker.Stop()
+		m.propagator.Stop()
 	}
 	if m.node != nil {
 		m.node.Jobs.Stop()

@@ -1,24 +1,24 @@
-package replication
+package upkeep
 
 import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// worker runs one kind of background job for the partitions that request it, so that producers do
-// not wait for the job. By default it runs the jobs sequentially on one goroutine, which the
-// Manager owns.
-type worker struct {
-	m    *Manager
-	name string // names the job in log messages
-	job  func(p *partition.Partition, quit <-chan struct{}) error
-	wake task.Signal
-	// isConcurrent runs each partition's job on its own goroutine, so that a job that waits for
-	// another broker does not delay the others.
-	isConcurrent bool
+// Worker runs one kind of background job for the partitions that request it, so that producers do
+// not wait for the job. By default it runs the jobs sequentially on one goroutine.
+type Worker struct {
+	clock clock.Clock
+	Name  string // names the job in log messages
+	job   func(p *partition.Partition, quit <-chan struct{}) error
+	wake  task.Signal
+	// IsConcurrent runs each partition's job on its own goroutine, so that a job that waits for
+	// another broker does not delay the others. Set it before Start.
+	IsConcurrent bool
 	tasks        *task.Group
 
 	mu struct {
@@ -28,52 +28,53 @@ type worker struct {
 	}
 }
 
-func newWorker(
-	m *Manager, name string, job func(p *partition.Partition, quit <-chan struct{}) error,
-) *worker {
-	w := &worker{
-		m: m, name: name, job: job, wake: task.NewSignal(), tasks: task.NewGroup(),
+// NewWorker returns a worker that has not been started.
+func NewWorker(
+	c clock.Clock, name string, job func(p *partition.Partition, quit <-chan struct{}) error,
+) *Worker {
+	w := &Worker{
+		clock: c, Name: name, job: job, wake: task.NewSignal(), tasks: task.NewGroup(),
 	}
 	w.mu.requested = map[*partition.Partition]struct{}{}
 	w.mu.busy = map[*partition.Partition]struct{}{}
 	return w
 }
 
-// request queues the job for p. It never blocks.
-func (w *worker) request(p *partition.Partition) {
+// Request queues the job for p. It never blocks.
+func (w *Worker) Request(p *partition.Partition) {
 	w.mu.Lock()
 	w.mu.requested[p] = struct{}{}
 	w.mu.Unlock()
 	w.wake.Notify()
 }
 
-// hasRequests reports whether any job is queued.
-func (w *worker) hasRequests() bool {
+// HasRequests reports whether any job is queued.
+func (w *Worker) HasRequests() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.mu.requested) > 0
 }
 
-func (w *worker) start() {
-	if !w.m.o.Manual {
-		w.tasks.Loop(w.m.o.Clock, task.UntilWoken, w.wake, w.step)
-	}
-}
+// Start serves the requests until Stop.
+func (w *Worker) Start() { w.tasks.Loop(w.clock, task.UntilWoken, w.wake, w.step) }
+
+// Stop interrupts the jobs, and waits for them.
+func (w *Worker) Stop() { w.tasks.Stop() }
 
 // workRetry is the retry interval after a transient error, such as a full disk.
 const workRetry = time.Second
 
-func (w *worker) step() (pause time.Duration) {
-	if w.isConcurrent {
+func (w *Worker) step() (pause time.Duration) {
+	if w.IsConcurrent {
 		w.serveConcurrently()
-	} else if !w.serveRequests() {
+	} else if !w.ServeRequests() {
 		return workRetry
 	}
 	return task.UntilWoken
 }
 
 // serveConcurrently starts the queued job of each partition that is not already running one.
-func (w *worker) serveConcurrently() {
+func (w *Worker) serveConcurrently() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for p := range w.mu.requested {
@@ -89,16 +90,16 @@ func (w *worker) serveConcurrently() {
 // not respond.
 const concurrentRetry = 100 * time.Millisecond
 
-func (w *worker) serveOne(p *partition.Partition) {
+func (w *Worker) serveOne(p *partition.Partition) {
 	for failures := 1; ; failures++ {
 		err := w.job(p, w.tasks.Done())
 		if err != nil && (!partition.IsTransient(err) || failures == int(workRetry/concurrentRetry)) {
-			p.JobFailed(w.name, err)
+			p.JobFailed(w.Name, err)
 		}
 		if !partition.IsTransient(err) {
 			break
 		}
-		if !task.Sleep(w.m.o.Clock, concurrentRetry, w.tasks.Done()) {
+		if !task.Sleep(w.clock, concurrentRetry, w.tasks.Done()) {
 			return
 		}
 	}
@@ -107,12 +108,12 @@ func (w *worker) serveOne(p *partition.Partition) {
 	_, retry := w.mu.requested[p]
 	w.mu.Unlock()
 	if retry {
-		w.request(p)
+		w.Request(p)
 	}
 }
 
-// serveRequests runs all queued jobs. It returns false if a job must be retried.
-func (w *worker) serveRequests() (done bool) {
+// ServeRequests runs all queued jobs. It returns false if a job must be retried.
+func (w *Worker) ServeRequests() (done bool) {
 	w.mu.Lock()
 	requested := w.mu.requested
 	w.mu.requested = map[*partition.Partition]struct{}{}
@@ -126,7 +127,7 @@ func (w *worker) serveRequests() (done bool) {
 		if err == nil {
 			continue
 		}
-		p.JobFailed(w.name, err)
+		p.JobFailed(w.Name, err)
 		if partition.IsTransient(err) {
 			done = false
 			w.mu.Lock()

@@ -1,4 +1,4 @@
-package replication
+package upkeep
 
 import (
 	"cmp"
@@ -19,10 +19,10 @@ const (
 	tailRound = time.Minute
 	// trickleInterval spaces the checkpoints that appends do not drive.
 	trickleInterval = time.Second
-	// Above Options.TailBytesMax, the node does checkpointsPerTarget checkpoints while that many bytes
+	// Above TailBytesMax, the node does checkpointsPerTarget checkpoints while that many bytes
 	// are appended.
 	checkpointsPerTarget = 64
-	// At tailOverrunMax times Options.TailBytesMax, checkpoints follow each other without a pause.
+	// At tailOverrunMax times TailBytesMax, checkpoints follow each other without a pause.
 	tailOverrunMax = 4
 	// One search for the longest tails selects one in longestShare of them, because it has to lock
 	// every partition.
@@ -32,7 +32,7 @@ const (
 // tails is the housekeeper's account of all tails. Only its goroutine uses the queues.
 type tails struct {
 	bytes    atomic.Int64 // the sum of all tails
-	appended atomic.Int64 // bytes appended since keepPace last did a checkpoint
+	appended atomic.Int64 // bytes appended since KeepPace last did a checkpoint
 
 	longest []*partition.Partition // the rest of the last search, longest first
 	due     []*partition.Partition // the partitions that AgeTail has reported, each at most once
@@ -45,10 +45,10 @@ func (t *tails) isBehind(target int64) bool {
 		bytes >= target && t.appended.Load() >= target/checkpointsPerTarget
 }
 
-// addTail adjusts the number of bytes that crash recovery would have to read. The argument is
+// AddTail adjusts the number of bytes that crash recovery would have to read. The argument is
 // negative after a checkpoint. It never blocks.
-func (k *housekeeper) addTail(bytes int64) {
-	sum, target := k.tails.bytes.Add(bytes), k.m.o.TailBytesMax
+func (k *Housekeeper) AddTail(bytes int64) {
+	sum, target := k.tails.bytes.Add(bytes), k.o.TailBytesMax
 	if bytes <= 0 {
 		return
 	}
@@ -56,27 +56,27 @@ func (k *housekeeper) addTail(bytes int64) {
 	before := sum - bytes
 	startsTimer := before == 0 || before < target && sum >= target
 	if startsTimer || k.tails.isBehind(target) {
-		k.notify()
+		k.Wake.Notify()
 	}
 }
 
-// keepPace checkpoints the longest tail if the appends call for it. It does only one checkpoint, so
+// KeepPace checkpoints the longest tail if the appends call for it. It does only one checkpoint, so
 // that the housekeeper's other jobs get their turns.
-func (k *housekeeper) keepPace() {
-	target := k.m.o.TailBytesMax
+func (k *Housekeeper) KeepPace() {
+	target := k.o.TailBytesMax
 	if !k.tails.isBehind(target) {
 		return
 	}
 	k.tails.appended.Store(0)
 	if k.checkpointLongest() && k.tails.isBehind(target) {
-		k.notify()
+		k.Wake.Notify()
 	}
 }
 
 // checkpointLongest checkpoints one of the longest tails, and reports whether that tail has shrunk.
-func (k *housekeeper) checkpointLongest() bool {
+func (k *Housekeeper) checkpointLongest() bool {
 	if len(k.tails.longest) == 0 {
-		k.tails.longest = longestTails(k.m.partitions())
+		k.tails.longest = longestTails(k.o.Partitions())
 	}
 	if len(k.tails.longest) == 0 {
 		return false
@@ -106,13 +106,13 @@ func takeFirst(queue *[]*partition.Partition) *partition.Partition {
 	return p
 }
 
-func (k *housekeeper) needsTrickle() bool {
-	return len(k.tails.due) > 0 || k.tails.bytes.Load() >= k.m.o.TailBytesMax
+func (k *Housekeeper) needsTrickle() bool {
+	return len(k.tails.due) > 0 || k.tails.bytes.Load() >= k.o.TailBytesMax
 }
 
-// trickle checkpoints the tail that has been due the longest. If none is due, it brings the sum of
+// Trickle checkpoints the tail that has been due the longest. If none is due, it brings the sum of
 // the tails closer to its target.
-func (k *housekeeper) trickle() {
+func (k *Housekeeper) Trickle() {
 	for len(k.tails.due) > 0 {
 		if p := takeFirst(&k.tails.due); p.TailBytes() > 0 {
 			k.checkpoint(p)
@@ -124,15 +124,15 @@ func (k *housekeeper) trickle() {
 	}
 }
 
-// ageTails saves the progress of all partitions with a tail in the schedule index, and queues those
+// AgeTails saves the progress of all partitions with a tail in the schedule index, and queues those
 // that are due for a checkpoint.
-func (k *housekeeper) ageTails() {
+func (k *Housekeeper) AgeTails() {
 	k.tails.longest = nil // The order is out of date.
 	isQueued := make(map[*partition.Partition]bool, len(k.tails.due))
 	for _, p := range k.tails.due {
 		isQueued[p] = true
 	}
-	for _, p := range k.m.partitions() {
+	for _, p := range k.o.Partitions() {
 		if p.TailBytes() == 0 {
 			continue
 		}
@@ -144,7 +144,7 @@ func (k *housekeeper) ageTails() {
 			k.tails.due = append(k.tails.due, p)
 		}
 	}
-	k.flushIndex()
+	k.startFlush()
 }
 
 // idleTimer is a timer that runs only while there is work for it, so that an idle node sleeps.
