@@ -111,6 +111,10 @@ var bannedImports = map[string]string{
 // goroutineEnd matches a comment that says how a goroutine ends or which code waits for it.
 var goroutineEnd = regexp.MustCompile(`(?i)\b(stop|close|end|exit|wait|return|until|cancel|done|drain)`)
 
+// doubledPause matches the arithmetic of a backoff.
+var doubledPause = regexp.MustCompile(
+	`(?i)\b2\*[\w.]*(pause|backoff|retry|delay)|(pause|backoff|retry|delay)(min)? ?(<<|\*= 2)`)
+
 // source is one Go file of the repository.
 type source struct {
 	name  string // slash path from the root
@@ -169,6 +173,9 @@ func TestTidy(t *testing.T) {
 		if !s.test {
 			checkExportedDocs(s, report)
 			checkGoroutines(s, report)
+			if text := doubledPause.Find(s.bytes); text != nil {
+				report(s.name, "doubles a pause in %q; use a task.Backoff", text)
+			}
 		}
 	}
 	for where, reason := range tolerated {

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// attemptsMax and the delays let a request outlast a failure of about a minute.
+	// attemptsMax and the backoff let a request outlast a failure of about a minute.
 	attemptsMax = 12
 	// openAttemptsMax is lower, because a first request that fails usually has a wrong setting.
 	openAttemptsMax = 3
-	delayMin        = 200 * time.Millisecond
-	delayMax        = 15 * time.Second
 )
+
+var backoff = task.NewBackoff(200*time.Millisecond, 15*time.Second)
 
 // retry calls try until it succeeds, fails permanently, or has been called attempts times.
 func (b *bucket) retry(ctx context.Context, attempts int, try func() error) error {
@@ -54,7 +54,7 @@ func (b *bucket) renewing(try func() error) error {
 
 // pause waits after the given number of consecutive failures, or until ctx is done.
 func (b *bucket) pause(ctx context.Context, failures int) {
-	delay := min(delayMin<<(failures-1), delayMax)
+	delay := backoff.After(failures - 1)
 	task.Sleep(b.clock, delay/2+rand.N(delay/2), ctx.Done())
 }
 
