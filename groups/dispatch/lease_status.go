@@ -12,12 +12,14 @@ func (c *Call) LeaseStatus() (status share.LeaseStatus) {
 	g, s := c.g, c.session
 	g.mu.Lock()
 	defer g.unlock()
+	// A worker takes its absence for an old feature level, also when its session has just ended.
+	status.HasLongDelays = c.hasLongDelays
 	if s.isEnded || !s.owner.IsLease() {
 		return status
 	}
 	s.outlastsConnection = g.d.isStopping()
 	status.IsStopping = s.outlastsConnection
-	status.IsQueue, status.TimeLimit, status.HasLongDelays = c.isQueue, c.timeLimit, c.hasLongDelays
+	status.IsQueue, status.TimeLimit = c.isQueue, c.timeLimit
 	if c.isRenewal {
 		status.Cancelled = c.cancelledLocked()
 	}
