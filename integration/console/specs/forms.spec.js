@@ -193,6 +193,9 @@ test('all settings of a queue can be edited', async ({ page, shared }) => {
       ...{ backoff_jitter: 0.5, lock_ms: 2 * minute },
     });
     await expect(ui.fact(page, 'Attempts')).toHaveText('4');
+    await ui.button(page, 'Edit retry policy').click();
+    await ui.confirm(page, 'Save', { [wait]: '2h' });
+    expect(await policy()).toMatchObject({ backoff_ms: 2 * hour, backoff_max_ms: 2 * hour });
   });
 
   await test.step('the time limit', async () => {

@@ -90,11 +90,11 @@ function reporting(verb, shown) {
   return (/** @type {Schemas['Many']} */ total) => {
     const { done, unchanged, refused = 0, reason, jobs } = total;
     // A later page finds moved records again, so the number of unchanged ones may be too high.
-    const kept = done === 0 ? unchanged : 0;
+    const kept = Math.min(unchanged, Math.max(shown - done - refused, 0));
     const late = total.next_cursor ? total.not_pending : shown - done - refused - kept;
     return [
       `${verb} ${plural(done, 'record')}.`,
-      kept > 0 ? ' The matching records already had this due time.' : '',
+      kept > 0 ? ` ${count(kept)} already had this due time.` : '',
       jobs?.dropped ? ` Dropped ${plural(jobs.dropped, 'job')} in queues.` : '',
       total.jobs_uncounted ? ' Their jobs in queues are cancelled too, but were not counted.' : '',
       late > 0 ? ` ${count(late)} had already been delivered, cancelled or moved.` : '',

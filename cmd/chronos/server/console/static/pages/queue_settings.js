@@ -170,7 +170,11 @@ async function editRetries(group) {
       ),
     ),
     confirm: 'Save',
-    run: ({ changes }) => save(group, changes, topic),
+    run: (values) => {
+      // Otherwise the server would raise the longest wait for a longer first one.
+      const shown = 'backoff' in values.changes && { backoff_max: values('backoff_max') };
+      return save(group, { ...shown, ...values.changes }, topic);
+    },
   };
 }
 
