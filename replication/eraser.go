@@ -58,6 +58,9 @@ func (e *eraser) erase(ctx context.Context) error {
 		}
 		err = errors.Join(err, indexErr)
 	}
+	if errors.Is(err, index.ErrInUse) { // That is no problem, and the next run comes soon.
+		return err
+	}
 	problem := err // Erasing again does not help against the next one.
 	stays := func(t *metadata.Topic) bool { return image.IsDeleted(t.ID) }
 	if i := slices.IndexFunc(e.deleted, stays); i >= 0 && err == nil {

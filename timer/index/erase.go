@@ -14,12 +14,18 @@ import (
 // database is open. Hundreds of flushes fit into it, and yet one key can fill it.
 const manifestBytes = 64 << 10
 
+// sliceFiles is the number of files of the last level that one compaction of Erase rewrites.
+const sliceFiles = 8
+
 // Erase removes deleted IDs from the files: those of purged partitions, which have the numbers
 // between the ascending ones in used, or else all. It removes no key that has not been deleted.
 // Calls must not overlap.
 func (ix *Pebble) Erase(ctx context.Context, used []PartitionNumber, all bool) error {
 	// A partition leaves used and is purged, and a call may come between the two. Both count.
 	deletions := ix.purges.Load() + uint64(used[len(used)-1]) - uint64(len(used))
+	if deletions != ix.erasedAt && ix.check() == nil && dbOf(ix).Metrics().Snapshots.Count > 0 {
+		return ErrInUse
+	}
 	if all {
 		used = used[len(used)-1:]
 	}
@@ -30,7 +36,7 @@ func (ix *Pebble) Erase(ctx context.Context, used []PartitionNumber, all bool) e
 			if from >= to {
 				break
 			}
-			if err := ix.eraseRange(ctx, spaceKey(space, from), spaceKey(space, to)); err != nil {
+			if err := ix.eraseInSlices(ctx, spaceKey(space, from), spaceKey(space, to)); err != nil {
 				return fmt.Errorf("erase deleted IDs: %w", err)
 			}
 		}
@@ -44,6 +50,33 @@ func (ix *Pebble) Erase(ctx context.Context, used []PartitionNumber, all bool) e
 	}
 	ix.erasedAt = deletions
 	return nil
+}
+
+// eraseInSlices bounds each compaction, because Pebble frees its inputs only at the end, and a
+// shutdown waits for it.
+func (ix *Pebble) eraseInSlices(ctx context.Context, from, to []byte) error {
+	if err := ix.check(); err != nil {
+		return err
+	}
+	levels, err := dbOf(ix).SSTables(pebble.WithKeyRangeFilter(from, to))
+	if err != nil {
+		return err
+	}
+	for _, end := range sliceEnds(levels[len(levels)-1], to) {
+		if err := ix.eraseRange(ctx, from, end); err != nil {
+			return err
+		}
+		from = end
+	}
+	return nil
+}
+
+// sliceEnds divides the ascending files of a level, which all begin below to.
+func sliceEnds(files []pebble.SSTableInfo, to []byte) (ends [][]byte) {
+	for i := sliceFiles; i < len(files); i += sliceFiles {
+		ends = append(ends, files[i].Smallest.UserKey)
+	}
+	return append(ends, to)
 }
 
 // eraseRange rewrites the files that have deleted keys in [from, to).

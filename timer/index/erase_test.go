@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -30,6 +32,37 @@ func filesWith(t *testing.T, ix *Pebble, text string) (found []string) {
 		t.Fatal(err)
 	}
 	return found
+}
+
+func TestEraseWaitsForASnapshotThatKeepsAPurgedID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const id = "Zoe@example.org"
+		ix, used := openTestIndex(t, vfs.NewCrash(1)), []PartitionNumber{2, 3}
+		err := errors.Join(ix.Aux(1).Apply(&AuxChange{Set: []AuxPair{{Key: []byte(id)}}}), ix.Flush())
+		open, snapshotErr := ix.Snapshot(2)
+		if err := errors.Join(err, snapshotErr, ix.Purge(1)); err != nil {
+			t.Fatal(err)
+		}
+		if err := ix.Erase(t.Context(), used, false); !errors.Is(err, ErrInUse) {
+			t.Errorf("beside a snapshot, Erase returns %v", err)
+		}
+		err = errors.Join(open.Close(), ix.Erase(t.Context(), used, false))
+		if left := filesWith(t, ix, id); errors.Join(err, ix.Close()) != nil || len(left) > 0 {
+			t.Errorf("the ID is still in %v; %v", left, err)
+		}
+	})
+}
+
+func TestALargeLevelIsErasedInSlices(t *testing.T) {
+	files := make([]pebble.SSTableInfo, 2*sliceFiles+1)
+	for i := range files {
+		files[i].Smallest.UserKey = []byte{byte(i)}
+	}
+	for count, want := range map[int]string{0: "[[99]]", sliceFiles: "[[99]]", len(files): "[[8] [16] [99]]"} {
+		if got := fmt.Sprint(sliceEnds(files[:count], []byte{99})); got != want {
+			t.Errorf("%d files end at %s, want %s", count, got, want)
+		}
+	}
 }
 
 func TestEraseLeavesNoID(t *testing.T) {
