@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"regexp"
 	"strings"
 
@@ -20,6 +21,7 @@ type profile struct {
 	files [2]string // the config file and the credentials file
 	// mentions has the names that the profile's lines set, whether the SDK uses them or not.
 	mentions map[string]bool
+	missing  error // names a file that a variable has chosen, and that does not exist
 }
 
 // profileLine matches a comment, a section's header or a property, and captures their names.
@@ -32,7 +34,18 @@ func loadProfile(ctx context.Context, files vfs.FS, e config.EnvConfig) (p profi
 		cmp.Or(e.SharedConfigFile, config.DefaultSharedConfigFilename()),
 		cmp.Or(e.SharedCredentialsFile, config.DefaultSharedCredentialsFilename()),
 	}
-	for _, path := range p.files {
+	for i, variable := range []string{"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"} {
+		path := p.files[i]
+		if _, err := files.Stat(path); err != nil {
+			// A service often may not even enter its home directory, so only a chosen file counts.
+			if env(variable) == "" {
+				continue
+			}
+			if p.missing = fmt.Errorf("read %s: %w", variable, err); !errors.Is(err, fs.ErrNotExist) {
+				return p, p.missing
+			}
+			continue
+		}
 		if err := p.checkFile(files, path, name); err != nil {
 			return p, err
 		}
@@ -66,9 +79,6 @@ func (p profile) String() string { return fmt.Sprintf("the AWS profile %q", p.Pr
 
 // checkFile refuses an unreadable or malformed file, and notes what it mentions for a profile.
 func (p profile) checkFile(files vfs.FS, path, name string) error {
-	if _, err := files.Stat(path); err != nil {
-		return nil //nolint:nilerr // A service often may not even enter its home directory.
-	}
 	text, err := files.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("read the AWS profiles: %w", err)

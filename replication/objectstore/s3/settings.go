@@ -107,8 +107,8 @@ func (s settings) findEndpoint(ctx context.Context, o Options) (*url.URL, error)
 		return nil, fmt.Errorf("%s has an endpoint_url that is empty or misplaced; put it right "+
 			"below the profile's header in %s", p, p.files[0])
 	}
-	if _, err := o.FS.Stat(p.files[0]); err != nil && s.env.SharedConfigFile != "" {
-		return nil, fmt.Errorf("read AWS_CONFIG_FILE: %w", err)
+	if p.missing != nil {
+		return nil, p.missing
 	}
 	return parseEndpoint(amazonEndpoint)
 }

@@ -79,6 +79,13 @@ func TestNoOtherDestination(t *testing.T) {
 		_, err := loadSettings(t.Context(), Options{FS: vfs.OS()})
 		wantError(t, err, text)
 	}
+	isolate(t)
+	// The second path cannot be entered, which counts even if the endpoint is known.
+	for path, endpoint := range map[string]string{t.TempDir() + "/typo": "", writeFile(t, "") + "/aws": "own.test"} {
+		t.Setenv("AWS_SHARED_CREDENTIALS_FILE", path)
+		_, err := loadSettings(t.Context(), Options{FS: vfs.OS(), Endpoint: endpoint})
+		wantError(t, err, "read AWS_SHARED_CREDENTIALS_FILE")
+	}
 }
 
 // startRoles starts a mock of STS and of the container's and the instance's credential services.
