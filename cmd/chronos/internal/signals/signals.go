@@ -1,4 +1,3 @@
-// Package signals decides what signals do to a command.
 package signals
 
 import (

@@ -1,0 +1,2 @@
+// Package signals decides what signals do to a command.
+package signals
