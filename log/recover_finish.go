@@ -113,10 +113,7 @@ func syncLength(s *segment) error {
 	if err := f.Truncate(size); err != nil {
 		return fmt.Errorf("truncate segment %s to its current length: %w", s.path, err)
 	}
-	if err := f.SyncData(); err != nil {
-		return fmt.Errorf("fdatasync segment %s: %w", s.path, err)
-	}
-	return nil
+	return syncRecovered(s)
 }
 
 // rewrite overwrites a segment with its own bytes from position from on, and syncs it.
@@ -124,6 +121,11 @@ func rewrite(s *segment, from int64) error {
 	if err := rewriteRange(s, from, s.size.Load()); err != nil {
 		return err
 	}
+	return syncRecovered(s)
+}
+
+// syncRecovered syncs a segment that recovery has written to.
+func syncRecovered(s *segment) error {
 	f, err := s.file()
 	if err != nil {
 		return err

@@ -348,13 +348,8 @@ func (p *replay) sync() error {
 	}
 	// A fixed order lets a seed determine which syncs precede a simulated power failure.
 	for _, base := range slices.Sorted(maps.Keys(p.wrote)) {
-		s := p.wrote[base]
-		f, err := s.file()
-		if err != nil {
+		if err := syncRecovered(p.wrote[base]); err != nil {
 			return err
-		}
-		if err := f.SyncData(); err != nil {
-			return fmt.Errorf("fdatasync segment %s: %w", s.path, err)
 		}
 	}
 	if len(p.wrote) == 0 {

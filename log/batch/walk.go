@@ -18,8 +18,6 @@ type ControlSummary struct {
 	// Control counts the records with at least one control header. Zero means that
 	// the batch may go to the partition log untouched.
 	Control int
-	// FirstControl is the index of the first record with a control header, or -1.
-	FirstControl int
 	// Schedules counts the records with a control header other than chronos-message-id. MessageIDs
 	// counts the records with their own message ID. A record may count in both.
 	Schedules, MessageIDs int
@@ -34,8 +32,6 @@ type ControlSummary struct {
 	Misspelled NameGuess
 	// NullKeys counts the records without a key, which a compacted topic refuses.
 	NullKeys int
-	// FirstNullKey is the index of the first record without a key, or -1.
-	FirstNullKey int
 	// MinTimestamp and MaxTimestamp are computed from the records. The maximum in the batch header, by
 	// contrast, is unverified.
 	MinTimestamp, MaxTimestamp UnixMs
@@ -61,7 +57,7 @@ func (r *Reader) Walk(names ControlNames, headers int) (ControlSummary, error) {
 func (r *Reader) walk(names ControlNames, headers int, listsIDs bool) (ControlSummary, error) {
 	w := walker{names: names, first: names.firstByte(), headersLeft: cmp.Or(headers, math.MaxInt)}
 	w.scheduleIDs.isOn, w.messageIDs.isOn = listsIDs, listsIDs
-	w.sum = ControlSummary{Bytes: len(r.records), FirstControl: -1, FirstNullKey: -1}
+	w.sum = ControlSummary{Bytes: len(r.records)}
 	if err := w.records(r.records, r.b.count()); err != nil {
 		if w.headersLeft < 0 {
 			err = fmt.Errorf("%w: their headers count as more than %d", compression.ErrBomb, headers)
@@ -151,7 +147,7 @@ func (w *walker) record(p []byte, index int) bool {
 	case at < 0:
 		return false
 	case size == nullLength:
-		w.nullKey(index)
+		w.sum.NullKeys++
 	case size&1 != 0 || int(size>>1) >= len(p)-at:
 		return false
 	default:
@@ -245,7 +241,7 @@ func (w *walker) headers(p []byte, at, index int) bool {
 		}.OwnMessageID()
 	}
 	if found.schedules || found.messageID {
-		w.control(index, found.schedules, found.messageID)
+		w.control(found.schedules, found.messageID)
 	}
 	return at == len(p)
 }
@@ -306,17 +302,7 @@ func (w *walker) match(name []byte) bool {
 	return false
 }
 
-func (w *walker) nullKey(index int) {
-	if w.sum.NullKeys == 0 {
-		w.sum.FirstNullKey = index
-	}
-	w.sum.NullKeys++
-}
-
-func (w *walker) control(index int, schedules, messageID bool) {
-	if w.sum.Control == 0 {
-		w.sum.FirstControl = index
-	}
+func (w *walker) control(schedules, messageID bool) {
 	w.sum.Control++
 	if schedules {
 		w.sum.Schedules++

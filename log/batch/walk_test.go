@@ -59,13 +59,13 @@ func TestWalkControlFindsHeaders(t *testing.T) {
 				t.Fatalf("%q in %s: %v", c.name, codec, err)
 			}
 			want := ControlSummary{
-				Records: 4, Bytes: got.Bytes, FirstControl: -1, NullKeys: 3, FirstNullKey: 1,
+				Records: 4, Bytes: got.Bytes, NullKeys: 3,
 				Largest: got.Largest, LargestAt: got.LargestAt, // checked by TestWalkAgreesWithReader
 				MinTimestamp: 1_767_225_599_997, MaxTimestamp: 1_767_225_600_007,
 				Misspelled: got.Misspelled, // checked by TestNameGuesses
 			}
 			if c.want {
-				want.Control, want.FirstControl, want.Schedules = 1, 2, 1
+				want.Control, want.Schedules = 1, 1
 			}
 			if c.name == HeaderMessageID {
 				want.Schedules, want.MessageIDs = 0, 1
@@ -314,7 +314,7 @@ func agree(t *testing.T, b Batch) bool {
 	sum, walkErr := walk(b, 1<<20)
 	recs, readErr := readAll(b, 1<<20)
 	want := ControlSummary{
-		Records: len(recs), FirstControl: -1, FirstNullKey: -1, Bytes: sum.Bytes, Misspelled: sum.Misspelled,
+		Records: len(recs), Bytes: sum.Bytes, Misspelled: sum.Misspelled,
 	}
 	for i, r := range recs {
 		if int(r.OffsetDelta) != i && readErr == nil {
@@ -363,9 +363,6 @@ func addToSummary(s *ControlSummary, b Batch, i int, r Record) {
 	s.MinTimestamp, s.MaxTimestamp = min(s.MinTimestamp, ts), max(s.MaxTimestamp, ts)
 	if r.Key == nil {
 		s.NullKeys++
-		if s.NullKeys == 1 {
-			s.FirstNullKey = i
-		}
 	}
 	schedules, messageIDs := 0, 0
 	accepted, last := map[string]bool{}, ""
@@ -404,9 +401,6 @@ func addToSummary(s *ControlSummary, b Batch, i int, r Record) {
 	s.MessageIDs += messageIDs
 	if schedules+messageIDs > 0 {
 		s.Control++
-		if s.Control == 1 {
-			s.FirstControl = i
-		}
 	}
 }
 
