@@ -137,7 +137,7 @@ func (c *conn) serve() {
 		close(c.queue)
 		<-c.written
 	}
-	c.writer.finish()
+	c.writer.release()
 	if errors.Is(err, api.ErrReconnect) {
 		c.awaitHangUp()
 	}
@@ -507,11 +507,7 @@ func (w *writer) flush() error {
 		w.c.active.Store(int64(w.c.s.uptime(now)))
 		w.c.s.metrics.stages.observeSent(w.responses, now)
 	}
-	if w.out != nil {
-		w.c.s.buffers.put(w.out)
-		w.out = nil
-	}
-	w.wait.ReleaseReserved()
+	w.release()
 	sent := int64(len(w.responses))
 	w.responses = w.responses[:0]
 	w.c.pending.Add(-sent) // This must come last: from here on, the reader may use the writer.
@@ -605,8 +601,8 @@ func (w *writer) fail(err error) {
 	w.c.report(err)
 }
 
-// finish releases the buffer and memory that a failed connection still holds.
-func (w *writer) finish() {
+// release frees the buffer and memory of responses that were sent, or whose connection has failed.
+func (w *writer) release() {
 	if w.out != nil {
 		w.c.s.buffers.put(w.out)
 		w.out = nil

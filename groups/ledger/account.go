@@ -99,7 +99,7 @@ func (l *Ledger) dropFrom(state JobState, e *entry, why share.DropReason, at Mom
 	if e.phase != share.Acquired {
 		l.freeDropped(e.offset, why, at)
 	}
-	l.move(e, share.Done, 0, 0)
+	l.move(e, share.Done, 0)
 	l.countDroppedFrom(state, e.offset, e.offset, why, at)
 }
 
@@ -211,7 +211,7 @@ func (l *Ledger) Archive(dead []Dead, haveLetters bool, topic string, at Moment)
 			l.drop(e, ReasonOf(d.Phase), at)
 			continue
 		}
-		l.move(e, share.Done, 0, 0)
+		l.move(e, share.Done, 0)
 		l.counts.Archived++
 		l.counts.DeadLettered++
 		l.totals.DeadLettered++

@@ -262,7 +262,7 @@ func (l *Ledger) apply(e *entry, t AckType, reason string, mayBeUnstarted bool, 
 		l.counts.Accepted++
 		l.totals.Accepted++
 		l.record(e, EventAccepted, "", at)
-		l.move(e, share.Done, 0, 0)
+		l.move(e, share.Done, 0)
 	case Release:
 		l.counts.Released++
 		if mayBeUnstarted {

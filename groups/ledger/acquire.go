@@ -367,5 +367,5 @@ func (l *Ledger) rollback(e *entry) {
 		l.lanes.refund(e.offset)
 	}
 	e.count--
-	l.move(e, e.prevPhase, 0, 0)
+	l.move(e, e.prevPhase, 0)
 }

@@ -30,17 +30,17 @@ func (l *Ledger) fail(e *entry, phase share.Phase, at Moment) {
 // retryLater makes a record wait for the backoff after count attempts.
 func (l *Ledger) retryLater(e *entry, phase share.Phase, count int16, at Moment) {
 	if backoff := l.rules.Backoff; backoff.FirstMs == 0 {
-		l.move(e, phase, 0, 0)
+		l.move(e, phase, 0)
 	} else {
 		// Add 1 ms because Now is rounded down and a retry must never be early.
-		l.move(e, phase, 0, int64(at.Now)+1+backoff.afterMs(count, l.rand.Float64()))
+		l.move(e, phase, int64(at.Now)+1+backoff.afterMs(count, l.rand.Float64()))
 	}
 }
 
 // delay makes a record that awaits a retry wait for at least d.
 func (l *Ledger) delay(e *entry, d time.Duration, at Moment) {
 	if d > 0 && e.phase.AwaitsRetry() {
-		l.move(e, e.phase, 0, max(e.until, int64(at.Now)+1+min(d, RetryAfterMax).Milliseconds()))
+		l.move(e, e.phase, max(e.until, int64(at.Now)+1+min(d, RetryAfterMax).Milliseconds()))
 	}
 }
 
@@ -115,7 +115,7 @@ func (l *Ledger) failUnacked(e *entry, at Moment) {
 // interrupt ends a delivery without counting it. The record is ready at once.
 func (l *Ledger) interrupt(e *entry, phase share.Phase) {
 	e.count = max(min(e.count, l.rules.DeliveryLimit)-1, 0)
-	l.move(e, phase, 0, 0)
+	l.move(e, phase, 0)
 }
 
 // deliveryCount returns the delivery count that the member sees for an acquired record. It is the
@@ -132,7 +132,7 @@ func (l *Ledger) deliveryCount(e *entry) int16 {
 func (l *Ledger) giveUp(e *entry, phase share.Phase, at Moment) {
 	isDiscarded := l.rules.IsAutomatic && phase == share.Rejected && !e.owner.IsLease()
 	if l.rules.WritesDeadLetters && !isDiscarded {
-		l.move(e, phase, 0, 0)
+		l.move(e, phase, 0)
 	} else {
 		l.drop(e, ReasonOf(phase), at)
 	}
@@ -238,12 +238,12 @@ func (l *Ledger) abandonCurrent(e *entry, at Moment, d Departure) {
 	// During a deployment, an unstarted record may pass from one stopping worker to the next. Delay
 	// its final attempt by one lock duration to let the deployment finish.
 	if d.IsOrderly {
-		l.move(e, e.phase, 0, max(e.until, int64(at.Now)+lockMs))
+		l.move(e, e.phase, max(e.until, int64(at.Now)+lockMs))
 	}
 	// Each broker blames one of its own records for the same crash. With equal due times, a worker
 	// would fetch them together again, and the poison record would use up the others' final attempts.
 	// The generator is seeded with the fencing token, so the delays differ between partitions.
 	if d.IsClustered {
-		l.move(e, e.phase, 0, max(e.until, int64(at.Now))+1+l.rand.Int64N(max(lockMs, 1)))
+		l.move(e, e.phase, max(e.until, int64(at.Now))+1+l.rand.Int64N(max(lockMs, 1)))
 	}
 }

@@ -109,7 +109,7 @@ func (l *Ledger) Retry(offset batch.Offset) error {
 	}
 	e, err := l.loadJob(offset, false)
 	if err == nil {
-		l.move(e, e.phase, 0, 0)
+		l.move(e, e.phase, 0)
 	}
 	return err
 }
@@ -142,7 +142,7 @@ func (l *Ledger) RetryAll(offsets []batch.Offset, at Moment) (c Changed) {
 		func(s share.Span) bool { return !s.Phase.AwaitsRetry() || s.Due <= at.Now })
 	for _, offset := range offsets {
 		if e := l.entryAt(offset); e != nil && e.phase.AwaitsRetry() && e.until > int64(at.Now) {
-			l.move(e, e.phase, 0, 0)
+			l.move(e, e.phase, 0)
 			c.Jobs++
 		}
 	}

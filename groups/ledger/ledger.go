@@ -193,7 +193,7 @@ func (l *Ledger) updateCounts(e *entry, by int) {
 }
 
 // move changes the phase of a record and marks it for the next Change.
-func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
+func (l *Ledger) move(e *entry, to share.Phase, until int64) {
 	if e.isCancelled && to != share.Done {
 		l.drop(e, share.DropCancelled, Moment{})
 		return
@@ -212,7 +212,7 @@ func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
 		l.index.finish(e.offset, l.next)
 	}
 	l.updateCounts(e, -1)
-	e.phase, e.owner, e.until, e.releasedOnClose = to, h, until, false
+	e.phase, e.owner, e.until, e.releasedOnClose = to, 0, until, false
 	e.isDirty, l.isDirty = true, true
 	l.updateCounts(e, 1)
 }
@@ -252,7 +252,7 @@ func (l *Ledger) endTimeouts(at Moment) (hasFreed bool) {
 		case e.until > int64(at.Now):
 			firstDue = min(firstDue, e.until)
 		case e.until > 0 && l.lanes != nil:
-			l.move(e, e.phase, 0, 0)
+			l.move(e, e.phase, 0)
 			hasFreed = true
 		case e.until > 0:
 			e.until, hasFreed = 0, true

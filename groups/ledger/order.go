@@ -134,7 +134,7 @@ func (l *Ledger) unblock() (hasFreed bool) {
 		l.load(l.parked.Select(offsets))
 		for _, offset := range offsets {
 			if e := l.entryAt(offset); e != nil {
-				l.move(e, share.Released, 0, 0)
+				l.move(e, share.Released, 0)
 				hasFreed = true
 			} else {
 				x.finish(offset, l.next) // The record was dropped while it was blocked.

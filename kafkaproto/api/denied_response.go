@@ -94,13 +94,9 @@ func (d deniedItems) txnOffsetCommit(r *kmsg.TxnOffsetCommitRequest) kmsg.Respon
 func (d deniedItems) addPartitionsToTxn(r *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
 	out := kmsg.NewPtrAddPartitionsToTxnResponse()
 	for _, t := range r.Topics {
-		to := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
-		for _, p := range t.Partitions {
-			to.Partitions = append(to.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{
-				Partition: p, ErrorCode: d.code,
-			})
-		}
-		out.Topics = append(out.Topics, to)
+		topic := kmsg.AddPartitionsToTxnRequestTransactionTopic(t)
+		codes := slices.Repeat([]int16{d.code}, len(t.Partitions))
+		out.Topics = append(out.Topics, addedTopic(topic, codes))
 	}
 	return out
 }

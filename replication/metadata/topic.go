@@ -112,15 +112,7 @@ func legalNameByte(c byte) bool {
 
 // collisionKey maps names that Kafka's metric names could not tell apart to one string: '.' and '_'
 // are the same there, and Kafka refuses a second name that differs only in them.
-func collisionKey(name string) string {
-	key := []byte(name)
-	for i, c := range key {
-		if c == '.' {
-			key[i] = '_'
-		}
-	}
-	return string(key)
-}
+func collisionKey(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
 // Names under which DescribeConfigs reports the state of a topic's scheduled deliveries. They are
 // not stored and cannot be set. A response contains them only if the request names them.
