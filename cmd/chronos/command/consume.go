@@ -2,6 +2,7 @@ package command
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,9 +141,7 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	}
 	err = reader.run(ctx)
 	reader.bar.Clear()
-	if flushErr := out.Flush(); err == nil {
-		err = flushErr
-	}
+	err = cmp.Or(err, out.Flush())
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		return nil // Ctrl-C is the normal way to stop consuming.
 	}

@@ -35,16 +35,9 @@ type groupCommand struct{ Kafka }
 
 // NewGroup returns the chronos group command.
 func NewGroup(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "group",
-		Short: "Manage consumer groups: list, describe, reset, delete",
-		Long:  groupHelp,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
 	g := &groupCommand{NewKafka(c)}
-	cmd.AddCommand(g.newList(), g.newDescribe(), g.newReset(), g.newDelete())
-	return cmd
+	return usage.Parent("group", "Manage consumer groups: list, describe, reset, delete", groupHelp,
+		g.newList(), g.newDescribe(), g.newReset(), g.newDelete())
 }
 
 // GroupError adds the group ID to a server error, and explains the error codes that are unclear on
@@ -61,14 +54,6 @@ func GroupError(group string, err error) error {
 	default:
 		return nil
 	}
-}
-
-// OneGroup requires exactly one group ID as an argument.
-func OneGroup(cmd *cobra.Command, args []string) error {
-	if len(args) == 1 {
-		return nil
-	}
-	return usage.Errorf("%s requires exactly one GROUP", cmd.CommandPath())
 }
 
 // GroupListed is one entry in the output of chronos group list.

@@ -164,10 +164,7 @@ func printGroup(p *output.Printer, d *groupDescribed) error {
 			strconv.FormatInt(m.Lag, 10),
 		})
 	}
-	if err := p.Section(rows); err != nil {
-		return err
-	}
-	rows = [][]string{{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}}
+	partitions := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}}
 	for _, one := range d.Partitions {
 		row := []string{
 			one.Topic, strconv.Itoa(int(one.Partition)), output.OffsetCell(one.Committed),
@@ -176,7 +173,7 @@ func printGroup(p *output.Printer, d *groupDescribed) error {
 		if one.Error != "" {
 			row[3], row[4], row[5] = "-", "-", one.Error
 		}
-		rows = append(rows, row)
+		partitions = append(partitions, row)
 	}
-	return p.Section(rows)
+	return p.Section(rows, partitions)
 }

@@ -56,7 +56,7 @@ func (g *groupCommand) newReset() *cobra.Command {
 		Example: "  chronos group reset billing --to-earliest --dry-run\n" +
 			"  chronos group reset billing --topic orders --to-datetime 2026-12-24T18:00:00Z\n" +
 			"  chronos group reset billing --topic orders --partition 3 --shift-by -100",
-		Args: OneGroup,
+		Args: usage.ExactlyOne("GROUP"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		request, err := r.Request()
 		if err != nil {

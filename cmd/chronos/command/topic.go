@@ -37,13 +37,8 @@ type topicCommand struct{ Kafka }
 
 // NewTopic returns the chronos topic command.
 func NewTopic(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "topic",
-		Short: "Manage topics: create, list, describe, alter, delete, move, replicas, restore",
-		Long:  topicHelp,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
+	cmd := usage.Parent("topic",
+		"Manage topics: create, list, describe, alter, delete, move, replicas, restore", topicHelp)
 	t := &topicCommand{NewKafka(c)}
 	for _, sub := range []*cobra.Command{t.newCreate(), t.newDescribe(), t.newAlter(), t.newDelete()} {
 		cmd.AddCommand(commonflag.TopicArgument(sub, 0))

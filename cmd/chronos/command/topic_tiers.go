@@ -94,10 +94,7 @@ func printTiers(p *output.Printer, d *topicDescribed) error {
 		add("is damaged", r.Damage)
 		add("cannot delete old objects", r.CleanupProblem)
 	}
-	err := p.Result(nil, "")
-	if err == nil {
-		err = p.Table(rows)
-	}
+	err := p.Section(rows)
 	for i := 0; i < len(problems) && err == nil; i++ {
 		err = p.Result(nil, "%s", output.Graphic(problems[i]))
 	}

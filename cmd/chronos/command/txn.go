@@ -28,16 +28,10 @@ type txnCommand struct{ Kafka }
 
 // NewTxn returns the chronos txn command.
 func NewTxn(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "txn",
-		Short: "Inspect and abort transactions: list, describe, abort, find-hanging",
-		Long:  txnHelp,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
 	t := &txnCommand{NewKafka(c)}
-	cmd.AddCommand(t.newList(), t.newDescribe(), t.newAbort(), t.newFindHanging())
-	return cmd
+	return usage.Parent("txn",
+		"Inspect and abort transactions: list, describe, abort, find-hanging", txnHelp,
+		t.newList(), t.newDescribe(), t.newAbort(), t.newFindHanging())
 }
 
 // txnListed is one entry in the output of chronos txn list.

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -25,9 +26,7 @@ func Beside(o Options, pairs []Pair) (all []Options) {
 	for _, p := range pairs {
 		there, back := Route{p.Input, p.Topic}, Route{p.Topic, p.Output}
 		in := o
-		if in.RejectedTopic == "" {
-			in.RejectedTopic = p.Topic + ".rejected"
-		}
+		in.RejectedTopic = cmp.Or(in.RejectedTopic, p.Topic+".rejected")
 		out := in
 		// Only a transaction is exempt from the limit on pending records.
 		in.side, in.Routes, in.partner, in.AtLeastOnce = inbound, []Route{there}, back, false

@@ -34,3 +34,23 @@ func NoArguments(cmd *cobra.Command, args []string) error {
 	return Errorf("%s takes no argument %q; flags begin with --, see --help",
 		cmd.CommandPath(), args[0])
 }
+
+// Parent returns a command that only has subcommands.
+func Parent(name, short, long string, subcommands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: name, Short: short, Long: long, RunE: HelpOrNearest,
+		Args: cobra.ArbitraryArgs, // RunE reports unknown subcommands.
+	}
+	cmd.AddCommand(subcommands...)
+	return cmd
+}
+
+// ExactlyOne requires one argument, which the error calls name.
+func ExactlyOne(name string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return Errorf("%s requires exactly one %s", cmd.CommandPath(), name)
+		}
+		return nil
+	}
+}

@@ -134,15 +134,8 @@ func addAddress(server *remote.Command, cmd *cobra.Command) dialer {
 
 // New returns the command chronos bench.
 func New(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "bench",
-		Short: "Measure the throughput and latency of a server",
-		Long:  benchHelp,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
-	cmd.AddCommand(newProduce(c), newConsume(c), newSchedule(c))
-	return cmd
+	return usage.Parent("bench", "Measure the throughput and latency of a server", benchHelp,
+		newProduce(c), newConsume(c), newSchedule(c))
 }
 
 func newProduce(c clock.Clock) *cobra.Command {

@@ -14,12 +14,8 @@ var errInterrupted = errors.New("interrupted")
 
 // New returns the chronos cluster command.
 func New(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "cluster",
-		Short: "Inspect and operate a cluster: status, drain, remove, balance, upgrade and more",
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
+	cmd := usage.Parent("cluster",
+		"Inspect and operate a cluster: status, drain, remove, balance, upgrade and more", "")
 	s := remote.New(c)
 	cmd.AddCommand(newStatus(&s, c), newWait(&s, c))
 	start := &starter{Command: &s, clock: c}

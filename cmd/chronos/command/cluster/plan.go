@@ -27,10 +27,7 @@ func printPlan(p *output.Printer, plan *operations.Plan) error {
 			err = p.Result(nil, "and %d more; -o json lists all moves", more)
 		}
 		if err == nil {
-			err = p.Section(loadRows(plan))
-		}
-		if err == nil {
-			err = p.Section(rackRows(plan.Racks))
+			err = p.Section(loadRows(plan), rackRows(plan.Racks))
 		}
 		if err == nil {
 			err = p.Result(nil, "")

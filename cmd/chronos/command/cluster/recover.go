@@ -1,9 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -175,8 +175,7 @@ What remains to do:
 func confirmRecovery(
 	cmd *cobra.Command, plan *httpapi.RecoveryPlan, r *httpapi.RecoveryRequest, yes bool,
 ) error {
-	in, isFile := cmd.InOrStdin().(*os.File)
-	interactive := !yes && isFile && output.IsTerminal(in)
+	interactive := !yes && commonflag.HasTerminal(cmd)
 	switch {
 	case plan.EmptiesPartitions && !r.AcceptEmpty:
 		return errors.New("nothing was changed: some partitions have no surviving replica; add" +
@@ -192,7 +191,7 @@ func confirmRecovery(
 	if plan.MayLose {
 		question = "Accept the loss and carry out this plan?"
 	}
-	if prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), "\n"+question) {
+	if prompt.Confirm(cmd.Context(), cmd.InOrStdin(), cmd.ErrOrStderr(), "\n"+question) {
 		r.AcceptLoss = plan.MayLose
 		return nil
 	}
@@ -227,16 +226,12 @@ func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {
 		}
 	}
 	slices.SortStableFunc(partitions[1:], func(a, b []string) int {
-		if a[0] != b[0] {
-			return strings.Compare(a[0], b[0])
-		}
-		return strings.Compare(fmt.Sprintf("%10s", a[1]), fmt.Sprintf("%10s", b[1]))
+		return cmp.Or(strings.Compare(a[0], b[0]),
+			strings.Compare(fmt.Sprintf("%10s", a[1]), fmt.Sprintf("%10s", b[1])))
 	})
 	err := p.Table(summary)
-	for _, rows := range [][][]string{groups, partitions} {
-		if err == nil && len(rows) > 1 {
-			err = p.Section(rows)
-		}
+	if err == nil {
+		err = p.Section(groups, partitions)
 	}
 	if err == nil && plan.MayLose {
 		_, err = fmt.Fprintln(p.Out, "\nRecords beyond these offsets may have been acknowledged. They"+

@@ -111,22 +111,13 @@ func printCluster(p *output.Printer, a status) error {
 	}
 	err := p.Table(summary)
 	if err == nil {
-		err = p.Section(brokers)
-	}
-	if err == nil {
-		err = p.Section(remote.HealthRows(a.Health))
-	}
-	if err == nil {
-		err = p.Section(groups)
-	}
-	if err == nil {
-		err = p.Section(operationRows(a.Operations))
+		err = p.Section(brokers, remote.HealthRows(a.Health), groups, operationRows(a.Operations))
 	}
 	if err == nil {
 		err = printSecurity(p, a.Brokers)
 	}
-	if problems := problemRows(a.Groups); err == nil && len(problems) > 0 {
-		err = p.Section(problems)
+	if err == nil {
+		err = p.Section(problemRows(a.Groups))
 	}
 	return err
 }

@@ -26,15 +26,8 @@ For the messages of a server, see chronos cluster log-level.`
 
 // New returns the chronos log command.
 func New() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "log",
-		Short: "Inspect the files of a data directory: dump, verify",
-		Long:  logHelp,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
-	cmd.AddCommand(newLogDump(), newLogVerify())
-	return cmd
+	return usage.Parent("log", "Inspect the files of a data directory: dump, verify", logHelp,
+		newLogDump(), newLogVerify())
 }
 
 // errCorrupt is wrapped by the error of a command that has found corruption.

@@ -163,9 +163,7 @@ func listRow(j *httpapi.Job) []string {
 		row[9] = output.ReasonCell(j.Failure)
 	}
 	for i, cell := range row {
-		if cell == "" {
-			row[i] = "-"
-		}
+		row[i] = cmp.Or(cell, "-")
 	}
 	return row
 }

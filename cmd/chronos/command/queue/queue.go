@@ -32,13 +32,8 @@ line is invalid.`
 
 // New returns the chronos queue command.
 func New(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "queue",
-		Short: "Manage job queues: create, config, list, jobs, work, push, redrive and more",
-		Long:  queueHelp,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
+	cmd := usage.Parent("queue",
+		"Manage job queues: create, config, list, jobs, work, push, redrive and more", queueHelp)
 	s := &shareCommand{Kafka: command.NewKafka(c)}
 	cmd.AddCommand(s.newCreate(), s.newQueueConfig(), s.newQueueList(), s.newQueueDelete())
 	for _, one := range append(s.jobCommands(),

@@ -43,13 +43,8 @@ type shareCommand struct {
 
 // NewShare returns the chronos share command.
 func NewShare(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "share",
-		Short: "Manage share groups: list, describe, config, jobs, redrive, work, push and more",
-		Long:  shareHelp,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
+	cmd := usage.Parent("share",
+		"Manage share groups: list, describe, config, jobs, redrive, work, push and more", shareHelp)
 	s := &shareCommand{Kafka: command.NewKafka(c)}
 	cmd.AddCommand(s.newList(), s.newDescribe(), s.newConfig(), s.newReset())
 	cmd.AddCommand(s.jobCommands()...)
@@ -57,7 +52,7 @@ func NewShare(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-var oneNamedGroup = cobra.MatchAll(command.OneGroup, namedGroups)
+var oneNamedGroup = cobra.MatchAll(usage.ExactlyOne("GROUP"), namedGroups)
 
 // namedGroups rejects an empty group ID, which usually comes from an unset shell variable.
 func namedGroups(_ *cobra.Command, args []string) error {

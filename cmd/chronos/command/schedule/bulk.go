@@ -97,10 +97,8 @@ func (r *request) applyBulk(sel *selection, s shown) error {
 	if m.sum.Matched == 0 && m.sum.Jobs == nil && !p.JSON {
 		defer fmt.Fprint(cmd.ErrOrStderr(), historyHint(sel))
 	}
-	text := fmt.Sprintf("%s: %d of %d matching record", o.done, m.sum.Done, m.sum.Matched)
-	if m.sum.Matched != 1 {
-		text += "s"
-	}
+	matched := output.CountOf(int64(m.sum.Matched), "matching record")
+	text := fmt.Sprintf("%s: %d of %s", o.done, m.sum.Done, matched)
 	if m.sum.Matched == 0 && m.sum.Jobs != nil {
 		text = "no record with this ID is waiting for its due time"
 	}

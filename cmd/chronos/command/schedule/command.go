@@ -36,17 +36,11 @@ func New(c clock.Clock) *cobra.Command { return newFor(c, isInteractive) }
 // newFor builds the command. The function interactive reports whether the user can be prompted
 // before a selection is changed.
 func newFor(c clock.Clock, interactive func() bool) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "schedule",
-		Short: "Manage scheduled records, and show what happened to a schedule ID",
-		Long:  scheduleHelp,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
 	s := &scheduleCommand{Command: remote.New(c), interactive: interactive}
-	cmd.AddCommand(s.newPut(), s.newList(), s.newGet(), s.newCount(), s.newHistory(), s.newCancel(),
+	return usage.Parent("schedule",
+		"Manage scheduled records, and show what happened to a schedule ID", scheduleHelp,
+		s.newPut(), s.newList(), s.newGet(), s.newCount(), s.newHistory(), s.newCancel(),
 		s.newMove(), s.newNow(), s.newTrigger(), s.newPause(), s.newResume())
-	return cmd
 }
 
 // scheduleCommand holds the state that the subcommands share. A process runs only one of them.

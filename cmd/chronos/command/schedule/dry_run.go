@@ -226,10 +226,7 @@ func (v *preview) addJobs(
 }
 
 func (v *preview) print(p *output.Printer, o operation) error {
-	text := fmt.Sprintf("would %s: %d records", o.doing, v.Matched)
-	if v.Matched == 1 {
-		text = strings.TrimSuffix(text, "s")
-	}
+	text := fmt.Sprintf("would %s: %s", o.doing, output.CountOf(int64(v.Matched), "record"))
 	if v.Matched > len(v.Schedules) {
 		text += fmt.Sprintf(", of which the first %d are shown", len(v.Schedules))
 	}

@@ -297,12 +297,7 @@ func printRecord(p *output.Printer, one httpapi.Schedule) error {
 		{"key", output.Visible(one.Key, one.KeyBase64)},
 		{"bytes", strconv.Itoa(int(one.Bytes))},
 	}
-	shown := rows[:0]
-	for _, row := range rows {
-		if row[1] != "" {
-			shown = append(shown, row)
-		}
-	}
+	shown := slices.DeleteFunc(rows, func(row []string) bool { return row[1] == "" })
 	for _, h := range one.Headers {
 		text := output.Visible(&h.Name, nil) + "=" + output.Visible(h.Value, h.ValueBase64)
 		shown = append(shown, []string{"header", text})

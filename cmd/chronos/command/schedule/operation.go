@@ -181,7 +181,7 @@ func (s *scheduleCommand) newTopicOperation(verb, short, long, done string) *cob
 		Long:  long,
 		Example: "  chronos schedule " + verb + " orders\n" +
 			"  chronos schedule " + verb + " --topic reports --id monthly",
-		Args: oneTopic,
+		Args: usage.ExactlyOne("TOPIC"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("id") { // An empty ID must not affect the whole topic.
 				return s.pauseRecord(cmd, verb, args[0], id)

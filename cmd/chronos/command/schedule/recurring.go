@@ -46,7 +46,7 @@ func (s *scheduleCommand) newTrigger() *cobra.Command {
 		Short:   "Deliver an extra run of a recurring record, and leave its timetable alone",
 		Long:    triggerHelp,
 		Example: "  chronos schedule trigger --topic reports --id monthly",
-		Args:    oneTopic,
+		Args:    usage.ExactlyOne("TOPIC"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			body := map[string]any{}
 			if cmd.Flags().Changed("message-id") {
@@ -103,11 +103,4 @@ func (s *scheduleCommand) callByID(
 			output.NoteLine(resp.Note))
 	}
 	return resp, err
-}
-
-func oneTopic(cmd *cobra.Command, args []string) error {
-	if len(args) != 1 {
-		return usage.Errorf("%s requires exactly one TOPIC", cmd.CommandPath())
-	}
-	return nil
 }

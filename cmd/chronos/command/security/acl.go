@@ -135,8 +135,9 @@ func (c *command) newACLList() *cobra.Command {
 		slices.SortStableFunc(rules, func(a, b acl.Rule) int {
 			return cmp.Compare(a.Principal, b.Principal)
 		})
-		return printList(c.Printer(cmd), listACLs(rules), "there are no matching ACLs",
-			"PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST")
+		head := []string{"PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST"}
+		return output.List(c.Printer(cmd), listACLs(rules), "there are no matching ACLs", head,
+			listedACL.row)
 	})
 	cmd.Flags().Var(flagvalue.Text(&resource, "resource"), "resource",
 		"only the ACLs that apply to this resource, including prefixes and wildcards")

@@ -40,24 +40,15 @@ func Commands(clk clock.Clock) []*cobra.Command {
 	c := &command{Command: remote.New(clk), clock: clk}
 	return []*cobra.Command{
 		c.newSecure(), c.newWhoami(),
-		parent("cert", "Issue and renew certificates", "", c.newCertIssue()),
-		parent("user", "Manage users: create, list, password, delete", userHelp,
+		usage.Parent("cert", "Issue and renew certificates", "", c.newCertIssue()),
+		usage.Parent("user", "Manage users: create, list, password, delete", userHelp,
 			c.newUserCreate(), c.newUserList(), c.newUserPassword(), c.newUserChangePassword(),
 			c.newUserDelete()),
-		parent("acl", "Manage ACLs: create, list, delete, check", aclHelp,
+		usage.Parent("acl", "Manage ACLs: create, list, delete, check", aclHelp,
 			c.newACLCreate(), c.newACLList(), c.newACLDelete(), c.newACLCheck()),
-		parent("quota", "Manage quotas: set, list, delete", quotaHelp,
+		usage.Parent("quota", "Manage quotas: set, list, delete", quotaHelp,
 			c.newQuotaSet(), c.newQuotaList(), c.newQuotaDelete()),
 	}
-}
-
-func parent(name, short, long string, subcommands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: name, Short: short, Long: long, RunE: usage.HelpOrNearest,
-		Args: cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-	}
-	cmd.AddCommand(subcommands...)
-	return cmd
 }
 
 // oneArgument requires one argument that is not empty.
@@ -135,14 +126,6 @@ func (c *command) dryRunNote() string {
 		return "\n" + commonflag.NothingChanged
 	}
 	return ""
-}
-
-// printList prints one JSON object or one table row for each item. The text none stands in for an
-// empty table.
-func printList[T interface{ row() []string }](
-	p *output.Printer, items []T, none string, header ...string,
-) error {
-	return output.List(p, items, none, header, T.row)
 }
 
 func visible(text string) string { return output.Visible(&text, nil) }

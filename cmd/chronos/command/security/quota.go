@@ -17,6 +17,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -207,8 +208,8 @@ func (c *command) newQuotaList() *cobra.Command {
 			return err
 		}
 		slices.SortFunc(all, func(a, b entityQuotas) int { return cmp.Compare(a.name(), b.name()) })
-		return printList(c.Printer(cmd), all, "there are no quotas; set one with chronos quota set",
-			"ENTITY", "QUOTAS")
+		return output.List(c.Printer(cmd), all, "there are no quotas; set one with chronos quota set",
+			[]string{"ENTITY", "QUOTAS"}, entityQuotas.row)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -140,8 +141,8 @@ func (c *command) newUserList() *cobra.Command {
 				all[i].Mechanisms = append(all[i].Mechanisms, m.String())
 			}
 		}
-		return printList(c.Printer(cmd), all,
-			"there are no stored users; create one with chronos user create", "USER", "MECHANISMS")
+		const none = "there are no stored users; create one with chronos user create"
+		return output.List(c.Printer(cmd), all, none, []string{"USER", "MECHANISMS"}, listedUser.row)
 	})
 }
 

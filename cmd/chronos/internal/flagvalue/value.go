@@ -179,20 +179,21 @@ func SpanText(d time.Duration) string {
 	return ShortDuration(d)
 }
 
-// byteUnits are the suffixes of a size, longest first so that MiB is not read as B.
+// byteUnits are the suffixes of a size, in the order in which FormatSize prefers them. B comes
+// after the others, so that MiB is not read as B.
 var byteUnits = []struct {
 	suffix string
 	bytes  int64
 }{
-	{"kib", 1 << 10},
-	{"mib", 1 << 20},
-	{"gib", 1 << 30},
-	{"tib", 1 << 40},
-	{"kb", 1e3},
-	{"mb", 1e6},
-	{"gb", 1e9},
-	{"tb", 1e12},
-	{"b", 1},
+	{"TiB", 1 << 40},
+	{"GiB", 1 << 30},
+	{"MiB", 1 << 20},
+	{"KiB", 1 << 10},
+	{"TB", 1e12},
+	{"GB", 1e9},
+	{"MB", 1e6},
+	{"KB", 1e3},
+	{"B", 1},
 	{"", 1},
 }
 
@@ -219,7 +220,7 @@ func Size(target *int64, lo, hi int64) *Value[int64] {
 func parseSize(text string) (int64, bool) {
 	s := strings.ToLower(strings.TrimSpace(text))
 	for _, unit := range byteUnits {
-		digits, ok := strings.CutSuffix(s, unit.suffix)
+		digits, ok := strings.CutSuffix(s, strings.ToLower(unit.suffix))
 		if !ok {
 			continue
 		}
@@ -238,19 +239,7 @@ func parseSize(text string) (int64, bool) {
 
 // FormatSize prints a size in the largest unit that divides it, so that parseSize reads it back.
 func FormatSize(n int64) string {
-	for _, unit := range []struct {
-		suffix string
-		bytes  int64
-	}{
-		{"TiB", 1 << 40},
-		{"GiB", 1 << 30},
-		{"MiB", 1 << 20},
-		{"KiB", 1 << 10},
-		{"TB", 1e12},
-		{"GB", 1e9},
-		{"MB", 1e6},
-		{"KB", 1e3},
-	} {
+	for _, unit := range byteUnits {
 		if n >= unit.bytes && n%unit.bytes == 0 {
 			return strconv.FormatInt(n/unit.bytes, 10) + unit.suffix
 		}

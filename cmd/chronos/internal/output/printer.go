@@ -72,15 +72,20 @@ func (p *Printer) Table(rows [][]string) error {
 	return nil
 }
 
-// Section prints an empty line and a table, unless the table has only its heading.
-func (p *Printer) Section(rows [][]string) error {
-	if len(rows) == 1 {
-		return nil
+// Section prints an empty line before each table, and leaves out those that have only a heading.
+func (p *Printer) Section(tables ...[][]string) error {
+	for _, rows := range tables {
+		if len(rows) <= 1 {
+			continue
+		}
+		if err := p.Result(nil, ""); err != nil {
+			return err
+		}
+		if err := p.Table(rows); err != nil {
+			return err
+		}
 	}
-	if err := p.Result(nil, ""); err != nil {
-		return err
-	}
-	return p.Table(rows)
+	return nil
 }
 
 // CountOf formats a number with its noun, such as "1 record" or "2 records".

@@ -57,13 +57,8 @@ func (f *File) named(name string) named {
 
 // New returns the chronos profile command.
 func New() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "profile",
-		Short: "Manage the addresses and credentials of clusters: set, use, list, delete",
-		Long:  help,
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
+	cmd := usage.Parent("profile",
+		"Manage the addresses and credentials of clusters: set, use, list, delete", help)
 	c := &command{format: "text"}
 	for _, sub := range []*cobra.Command{c.newSet(), c.newUse(), c.newList(), c.newDelete()} {
 		sub.Flags().VarP(&c.format, "output", "o", "format of the output")

@@ -65,10 +65,7 @@ func topicConfigNames() (names []string) {
 // TopicConfigs returns the values of --topic-defaults, keyed by topic config name. Flag parsing has
 // already validated them.
 func (c *Config) TopicConfigs() map[string]string {
-	set, err := parsePairs(c.TopicDefaults)
-	if err != nil {
-		return nil
-	}
+	set, _ := parsePairs(c.TopicDefaults) // The flag has validated the text.
 	return set
 }
 

@@ -166,11 +166,8 @@ func showLastBackup(c *call) (any, error) {
 	return LastBackup{}, nil
 }
 
-func recordBackup(c *call) (any, error) {
-	var b cut.Completed
-	switch err := readBody(c.request, &b); {
-	case err != nil:
-		return nil, err
+func recordBackup(c *call, b cut.Completed) (any, error) {
+	switch {
 	case !backupIDPattern.MatchString(b.ID):
 		return nil, invalidf("id is %.40q; want up to 128 letters, digits, '.', '_', ':' and '-'", b.ID)
 	case b.TakenAt <= 0 || b.TakenAt > c.Schedules.ClockState().Now.Add(clockSkewMax):
@@ -271,12 +268,7 @@ func readBatches(c *call, id cut.ID) (any, error) {
 
 func (b *batches) write(w http.ResponseWriter) {
 	defer b.release()
-	h := w.Header()
-	h.Set("Content-Type", BatchesMediaType)
-	h.Set("Content-Length", strconv.Itoa(len(b.data)))
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Content-Type-Options", "nosniff")
-	_, _ = w.Write(b.data) // The client detects a broken connection itself.
+	encoded{http.StatusOK, BatchesMediaType, b.data}.write(w)
 }
 
 func (b *batches) release() {

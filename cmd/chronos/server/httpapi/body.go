@@ -198,3 +198,10 @@ func (b filterBody) ids(f *pending.Filter) error {
 	f.ID, f.IDPrefix = string(id), string(prefix)
 	return nil
 }
+
+// ofBody makes a route's handler of one that takes the decoded JSON body.
+func ofBody[B any](handle func(*call, B) (any, error)) func(*call) (any, error) {
+	return func(c *call) (any, error) {
+		return withBody(c, func(body B) (any, error) { return handle(c, body) })
+	}
+}

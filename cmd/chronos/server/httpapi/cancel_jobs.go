@@ -162,11 +162,7 @@ func (c *call) countCancellable(ctx context.Context, f *pending.Filter) (*Cancel
 
 // countCancellableJobs is the dry run of a cancellation's effect on share groups.
 func countCancellableJobs(c *call) (any, error) {
-	body, err := c.query.filter()
-	if err != nil {
-		return nil, err
-	}
-	f, err := body.filter()
+	f, err := c.query.filter()
 	if err == nil && (f.Topic == "" || f.ID+f.IDPrefix == "") {
 		err = invalidf("topic is required, and so is id or id_prefix")
 	}

@@ -60,11 +60,7 @@ func cancelSchedule(c *call) (any, error) { return c.runCommand(pending.Cancel, 
 
 func deliverNow(c *call) (any, error) { return c.runCommand(pending.Now, 0) }
 
-func moveSchedule(c *call) (any, error) {
-	var body dueBody
-	if err := readBody(c.request, &body); err != nil {
-		return nil, err
-	}
+func moveSchedule(c *call, body dueBody) (any, error) {
 	due, err := body.due(c.Schedules.ClockState())
 	if err != nil {
 		return nil, err

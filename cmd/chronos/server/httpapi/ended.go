@@ -45,11 +45,7 @@ func (r *EndedRecord) Memory() *staging.Ended {
 }
 
 func showEnded(c *call) (any, error) {
-	body, err := c.query.filter()
-	if err != nil {
-		return nil, err
-	}
-	f, err := body.filter()
+	f, err := c.query.filter()
 	if err == nil && (f.Topic == "" || f.ID == "") {
 		err = invalidf("topic is required, and so is id or id_base64")
 	}

@@ -24,11 +24,7 @@ const historyAdvice = "; chronos schedule history shows what happened to a sched
 const historyGapsMax = 20
 
 func showHistory(c *call) (any, error) {
-	body, err := c.query.filter()
-	if err != nil {
-		return nil, err
-	}
-	f, err := body.filter()
+	f, err := c.query.filter()
 	switch {
 	case err != nil:
 		return nil, err

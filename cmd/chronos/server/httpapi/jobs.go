@@ -190,12 +190,7 @@ func StateName(state string) string {
 
 // jobs parses the parameters listed in jobsQuery.
 func (q query) jobs() (jobs jobs.Query, err error) {
-	text := func(name string) (p *string) {
-		if err == nil {
-			p, err = q.text(name, false)
-		}
-		return p
-	}
+	text := func(name string) *string { return q.param(name, false, &err) }
 	b := JobFilter{Topic: text("topic"), Key: text("key"), KeyBase64: text("key_base64")}
 	b.ID, b.IDBase64, b.Failure = text("id"), text("id_base64"), text("failure")
 	b.Partition = int32Param(text("partition"), "partition", &err)

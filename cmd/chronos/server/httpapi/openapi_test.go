@@ -277,3 +277,12 @@ var sharedSpec struct {
 	sync.Mutex
 	*apiSpec
 }
+
+var problemKinds = []problemKind{
+	kindInvalid, kindForbidden, kindUnknownPath, kindNotPending, kindUnknown, kindMethod,
+	kindTooLarge, kindMediaType, kindBusy, kindUnavailable, kindTimedOut, kindInternal,
+	kindUnknownJob, kindJobState, kindUnknownRecord, kindUnknownUser,
+	kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
+	kindUnknownBroker, kindCutGone, kindDiverged,
+	kindLockLost, kindInvalidReceipt, kindForeignReceipt, kindStale,
+}

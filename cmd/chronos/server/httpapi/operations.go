@@ -91,10 +91,7 @@ func onBroker(handle func(*call) (any, error)) func(*call) (any, error) {
 				"drain and no replicas to move; see \"Grow a single node\" in docs/operate/cluster.md")
 		}
 		response, err := handle(c)
-		if err != nil {
-			return nil, operationProblem(err)
-		}
-		return response, nil
+		return response, operationProblem(err)
 	}
 }
 
@@ -149,11 +146,7 @@ func showDrain(c *call) (any, error) {
 	return c.Operations.Leads(int32(node))
 }
 
-func drainBroker(c *call) (any, error) {
-	var r DrainRequest
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func drainBroker(c *call, r DrainRequest) (any, error) {
 	if r.Broker == nil || *r.Broker < 0 {
 		return nil, invalidf("broker is required, and must be a node ID, such as 2")
 	}
@@ -205,11 +198,7 @@ func (c *call) spread(removed []int32, how Confirmation) (plan *operations.Plan,
 	return plan, err
 }
 
-func removeBrokers(c *call) (any, error) {
-	var r RemoveRequest
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func removeBrokers(c *call, r RemoveRequest) (any, error) {
 	if err := checkList("brokers", "broker", r.Brokers); err != nil {
 		return nil, err
 	}
@@ -218,21 +207,13 @@ func removeBrokers(c *call) (any, error) {
 	return plan, err
 }
 
-func balanceCluster(c *call) (any, error) {
-	var r BalanceRequest
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func balanceCluster(c *call, r BalanceRequest) (any, error) {
 	plan, err := c.spread(nil, r.Confirmation)
 	c.auditPlan(plan)
 	return plan, err
 }
 
-func movePartitions(c *call) (any, error) {
-	var r MoveRequest
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func movePartitions(c *call, r MoveRequest) (any, error) {
 	if r.Topic == "" {
 		return nil, invalidf("topic is required")
 	}
@@ -248,11 +229,8 @@ func movePartitions(c *call) (any, error) {
 	return plan, err
 }
 
-func changeReplicas(c *call) (any, error) {
-	var r ReplicasRequest
-	switch err := readBody(c.request, &r); {
-	case err != nil:
-		return nil, err
+func changeReplicas(c *call, r ReplicasRequest) (any, error) {
+	switch {
 	case r.Topic == "":
 		return nil, invalidf("topic is required")
 	case r.Factor < 1:
@@ -263,11 +241,7 @@ func changeReplicas(c *call) (any, error) {
 	return plan, err
 }
 
-func cancelOperations(c *call) (any, error) {
-	var r CancelRequest
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func cancelOperations(c *call, r CancelRequest) (any, error) {
 	var id int64
 	if r.Operation != nil {
 		if id = *r.Operation; id < 1 {

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
@@ -103,12 +102,7 @@ type sharePage struct {
 }
 
 func (q query) sharePage() (p sharePage, err error) {
-	text := func(name string) (t *string) {
-		if err == nil {
-			t, err = q.text(name, name == "search")
-		}
-		return t
-	}
+	text := func(name string) *string { return q.param(name, name == "search", &err) }
 	counts, search, cursor := text("counts"), text("search"), text("cursor")
 	p.limit = int(*cmp.Or(int32Param(text("limit"), "limit", &err), new(int32(limitDefault))))
 	if err != nil {
@@ -121,9 +115,8 @@ func (q query) sharePage() (p sharePage, err error) {
 		p.search = strings.ToLower(*search)
 	}
 	if counts != nil {
-		p.hasCounts, err = strconv.ParseBool(*counts)
-		if err != nil {
-			return p, invalidf("counts is %.40q; want true or false", *counts)
+		if p.hasCounts, err = q.boolean("counts"); err != nil {
+			return p, err
 		}
 	}
 	if cursor != nil {

@@ -102,15 +102,6 @@ var (
 		http.StatusUnauthorized: kindUnauthenticated, http.StatusForbidden: kindForbidden,
 		http.StatusServiceUnavailable: kindUnavailable,
 	}
-
-	problemKinds = []problemKind{
-		kindInvalid, kindForbidden, kindUnknownPath, kindNotPending, kindUnknown, kindMethod,
-		kindTooLarge, kindMediaType, kindBusy, kindUnavailable, kindTimedOut, kindInternal,
-		kindUnknownJob, kindJobState, kindUnknownRecord, kindUnknownUser,
-		kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
-		kindUnknownBroker, kindCutGone, kindDiverged,
-		kindLockLost, kindInvalidReceipt, kindForeignReceipt, kindStale,
-	}
 )
 
 func problemf(k problemKind, format string, args ...any) *Problem {
@@ -191,8 +182,7 @@ func problemOf(err error) *Problem {
 
 // outcomeUnknown is the message for a request that timed out or was cancelled before it completed.
 const outcomeUnknown = "the request may or may not take effect; it is safe to retry and will not " +
-	"be " +
-	"applied twice"
+	"be applied twice"
 
 // retryAfter is the Retry-After header of a 503 response, in seconds.
 const retryAfter = "1"

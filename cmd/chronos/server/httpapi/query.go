@@ -1,11 +1,14 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
 // query holds validated query parameters. Each is known to the route and appears once.
@@ -46,16 +49,10 @@ func (q query) text(name string, mayBeEmpty bool) (*string, error) {
 }
 
 // filter parses the parameters listed in filterQuery, and limit.
-func (q query) filter() (f filterBody, err error) {
-	text := func(name string) (p *string) {
-		if err == nil {
-			p, err = q.text(name, strings.HasPrefix(name, "key"))
-		}
-		return p
-	}
-	if t := text("topic"); t != nil {
-		f.Topic = *t
-	}
+func (q query) filter() (_ pending.Filter, err error) {
+	var f filterBody
+	text := func(name string) *string { return q.param(name, strings.HasPrefix(name, "key"), &err) }
+	f.Topic = *cmp.Or(text("topic"), new(""))
 	f.Partition = int32Param(text("partition"), "partition", &err)
 	f.Key, f.KeyBase64 = text("key"), text("key_base64")
 	f.ID, f.IDBase64 = text("id"), text("id_base64")
@@ -70,10 +67,19 @@ func (q query) filter() (f filterBody, err error) {
 		}
 	}
 	f.Limit = int32Param(text("limit"), "limit", &err)
-	if t := text("cursor"); t != nil {
-		f.Cursor = *t
+	f.Cursor = *cmp.Or(text("cursor"), new(""))
+	if err != nil {
+		return pending.Filter{}, err
 	}
-	return f, err
+	return f.filter()
+}
+
+// param is like text, but keeps the first error of several calls in *err.
+func (q query) param(name string, mayBeEmpty bool, err *error) (text *string) {
+	if *err == nil {
+		text, *err = q.text(name, mayBeEmpty)
+	}
+	return text
 }
 
 // int32Param parses an optional integer parameter. It does nothing if *err is already set.

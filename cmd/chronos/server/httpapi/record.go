@@ -136,11 +136,7 @@ func headersOf(all []batch.Header) []Header {
 
 // listFilter parses the parameters listed in filterQuery.
 func (c *call) listFilter() (f pending.Filter, err error) {
-	body, err := c.query.filter()
-	if err != nil {
-		return f, err
-	}
-	if f, err = body.filter(); err != nil {
+	if f, err = c.query.filter(); err != nil {
 		return f, err
 	}
 	order, err := c.query.text("order", false)

@@ -99,11 +99,7 @@ func (c *call) brokerFor(lost []int32) (*cluster.Broker, error) {
 	return b, nil
 }
 
-func upgradeCluster(c *call) (any, error) {
-	var r UpgradeRequest
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func upgradeCluster(c *call, r UpgradeRequest) (any, error) {
 	from, err := c.upgrade(r)
 	if err != nil {
 		return nil, recoveryProblem(err)
@@ -130,11 +126,7 @@ func (c *call) upgrade(r UpgradeRequest) (from int, _ error) {
 	return b.Upgrade(c.ctx, r.Lost)
 }
 
-func recoverCluster(c *call) (any, error) {
-	var r RecoveryRequest
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func recoverCluster(c *call, r RecoveryRequest) (any, error) {
 	b, err := c.brokerFor(r.Lost)
 	if err != nil {
 		return nil, err

@@ -126,11 +126,8 @@ func showRestore(c *call) (any, error) {
 }
 
 // finishRestore ends the hold after a restore. It has no effect if deliveries are not held.
-func finishRestore(c *call) (any, error) {
-	var r FinishRequest
-	switch err := readBody(c.request, &r); {
-	case err != nil:
-		return nil, err
+func finishRestore(c *call, r FinishRequest) (any, error) {
+	switch {
 	case r.Overdue != DeliverOverdue && r.Overdue != SkipOverdue:
 		return nil, invalidf(`overdue is %.40q; set it to "deliver" or "skip"`, r.Overdue)
 	case r.Overdue == DeliverOverdue && r.AsOf != nil:

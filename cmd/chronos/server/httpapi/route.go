@@ -123,7 +123,7 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: schedulePath + "/move", body: true, mutates: true,
-		check: onTopic(changesRecords...), handle: moveSchedule, quota: advanced,
+		check: onTopic(changesRecords...), handle: ofBody(moveSchedule), quota: advanced,
 	},
 	{
 		method: "POST", path: schedulePath + "/now", mutates: true,
@@ -228,11 +228,11 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: "/v1/cluster/upgrade", body: true, mutates: true, early: true,
-		check: onCluster(acl.Alter), handle: upgradeCluster,
+		check: onCluster(acl.Alter), handle: ofBody(upgradeCluster),
 	},
 	{
 		method: "POST", path: "/v1/cluster/recover", body: true, mutates: true, early: true,
-		check: onCluster(acl.Alter), handle: recoverCluster,
+		check: onCluster(acl.Alter), handle: ofBody(recoverCluster),
 	},
 	{
 		method: "GET", path: "/v1/cluster/drain", query: []string{"broker"},
@@ -240,27 +240,27 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: "/v1/cluster/drain", body: true, mutates: true,
-		check: onCluster(acl.Alter), handle: onBroker(drainBroker),
+		check: onCluster(acl.Alter), handle: onBroker(ofBody(drainBroker)),
 	},
 	{
 		method: "POST", path: "/v1/cluster/remove", body: true, mutates: true,
-		check: onCluster(acl.Alter), handle: onBroker(removeBrokers),
+		check: onCluster(acl.Alter), handle: onBroker(ofBody(removeBrokers)),
 	},
 	{
 		method: "POST", path: "/v1/cluster/balance", body: true, mutates: true,
-		check: onCluster(acl.Alter), handle: onBroker(balanceCluster),
+		check: onCluster(acl.Alter), handle: onBroker(ofBody(balanceCluster)),
 	},
 	{
 		method: "POST", path: "/v1/cluster/move", body: true, mutates: true,
-		check: onCluster(acl.Alter), handle: onBroker(movePartitions),
+		check: onCluster(acl.Alter), handle: onBroker(ofBody(movePartitions)),
 	},
 	{
 		method: "POST", path: "/v1/cluster/replicas", body: true, mutates: true,
-		check: onCluster(acl.Alter), handle: onBroker(changeReplicas),
+		check: onCluster(acl.Alter), handle: onBroker(ofBody(changeReplicas)),
 	},
 	{
 		method: "POST", path: "/v1/cluster/cancel", body: true, mutates: true,
-		check: onCluster(acl.Alter), handle: onBroker(cancelOperations),
+		check: onCluster(acl.Alter), handle: onBroker(ofBody(cancelOperations)),
 	},
 	{
 		method: "GET", path: "/v1/cluster/operations",
@@ -282,7 +282,7 @@ var routes = []route{
 	{method: "GET", path: LastBackupPath, check: onCluster(acl.Describe), handle: showLastBackup},
 	{
 		method: "PUT", path: LastBackupPath, body: true, mutates: true,
-		check: mayBackUp, handle: recordBackup,
+		check: mayBackUp, handle: ofBody(recordBackup),
 	},
 	{
 		method: "GET", path: "/v1/restore", query: []string{"as_of", "topic"}, scans: true,
@@ -290,7 +290,7 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: "/v1/restore/finish", body: true, mutates: true,
-		check: onCluster(acl.Alter), handle: finishRestore,
+		check: onCluster(acl.Alter), handle: ofBody(finishRestore),
 	},
 	{
 		method: "GET", path: TopicRestoresPath,
@@ -310,15 +310,15 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: topicRestorePath + "/partitions", body: true, mutates: true,
-		class: copies, check: onRestoredTopic, handle: withBuffer(completeRestored),
+		class: copies, check: onRestoredTopic, handle: withBuffer(ofBody(completeRestored)),
 	},
 	{
 		method: "POST", path: topicRestorePath + "/groups", body: true, mutates: true,
-		class: copies, check: onRestoredTopic, handle: withBuffer(restorePosition),
+		class: copies, check: onRestoredTopic, handle: withBuffer(ofBody(restorePosition)),
 	},
 	{
 		method: "POST", path: topicRestorePath + "/publish", body: true, mutates: true,
-		check: onRestoredTopic, handle: publishTopic,
+		check: onRestoredTopic, handle: ofBody(publishTopic),
 	},
 	{method: "GET", path: "/v1/overview", check: onOverview, handle: showOverview},
 	{method: "GET", path: "/v1/brokers", check: onCluster(acl.Describe), handle: listBrokers},
@@ -337,7 +337,7 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: sharePath + "/redrive", body: true, mutates: true,
-		check: onGroup(acl.Read), handle: redriveShare, quota: redriven, downloads: true,
+		check: onGroup(acl.Read), handle: ofBody(redriveShare), quota: redriven, downloads: true,
 	},
 	{
 		method: "GET", path: sharePath + "/jobs", query: jobsQuery, scans: true, reveals: true,

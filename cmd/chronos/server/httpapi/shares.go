@@ -498,11 +498,7 @@ func (c *call) bindRedrive(body *Redrive) (o jobs.Redrive, b binding, err error)
 	return o, b, err
 }
 
-func redriveShare(c *call) (any, error) {
-	var body Redrive
-	if err := readBody(c.request, &body); err != nil {
-		return nil, err
-	}
+func redriveShare(c *call, body Redrive) (any, error) {
 	options, bound, err := c.bindRedrive(&body)
 	if err != nil {
 		return nil, err

@@ -365,11 +365,7 @@ func appendRestored(c *call) (any, error) {
 	return LogEnd{end}, err
 }
 
-func completeRestored(c *call) (any, error) {
-	var r intake.Completion
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func completeRestored(c *call, r intake.Completion) (any, error) {
 	if err := c.checkIncoming(r.Topic); err != nil {
 		return nil, err
 	}
@@ -377,11 +373,7 @@ func completeRestored(c *call) (any, error) {
 	return PartitionOutcome{outcome}, err
 }
 
-func restorePosition(c *call) (any, error) {
-	var r RestoredPosition
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func restorePosition(c *call, r RestoredPosition) (any, error) {
 	if err := c.mayRestoreGroup(r.Group, len(r.Configs) > 0); err != nil {
 		return nil, err
 	}
@@ -398,11 +390,7 @@ func restorePosition(c *call) (any, error) {
 	return PositionOutcome{}, err
 }
 
-func publishTopic(c *call) (any, error) {
-	var r Publication
-	if err := readBody(c.request, &r); err != nil {
-		return nil, err
-	}
+func publishTopic(c *call, r Publication) (any, error) {
 	err := c.Restores.PublishTopic(c.ctx, c.topicInPath(), r.TopicID)
 	if errors.Is(err, topology.ErrIncomplete) {
 		return PublicationOutcome{Incomplete: err.Error()}, nil

@@ -31,8 +31,7 @@ func Limits(dataDir string) []condition.Limit {
 			Used: m.needed() + min(m.mapped, buffersBytes), Max: containerMemory(), Bytes: true,
 			Suffix: "of the container's memory are in use after garbage collection",
 			Remedy: "give the container more memory: the kernel's OOM killer ends a process that exceeds " +
-				"the " +
-				"limit",
+				"the limit",
 		},
 	}
 	if fds, ok := readFDs(); ok {

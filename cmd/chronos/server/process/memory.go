@@ -101,10 +101,7 @@ var cgroupLimit = regexp.MustCompile(`(?m)^(?:hierarchical_memory_limit )?(\d+)$
 // cgroupMemory reads the memory limit of cgroup v1 or v2. Inside a container, the cgroup path may
 // be the host's and not exist. The limit is then found at the root of the hierarchy.
 func cgroupMemory(root fs.FS) int64 {
-	groups, err := fs.ReadFile(root, "proc/self/cgroup")
-	if err != nil {
-		return 0 // not Linux
-	}
+	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // Only Linux has it.
 	least := int64(noCgroupLimit)
 	for line := range strings.Lines(string(groups)) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // id, controllers, path
