@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,10 +101,7 @@ func (r *restoration) follow(cmd *cobra.Command, s objectstore.Store, m *meter) 
 func (r *restoration) standbyStatus(failure error) (s standby.Status) {
 	var err error
 	s.Backup, s.TakenAt, err = restore.Current(r.o.FS, r.o.DataDir)
-	if failure == nil {
-		failure = err
-	}
-	if failure != nil {
+	if failure = cmp.Or(failure, err); failure != nil {
 		s.Failure = lineOf(explainDamage(failure))
 	}
 	return s

@@ -70,20 +70,10 @@ func (c *command) list(cmd *cobra.Command, s objectstore.Store) error {
 }
 
 func printList(p *output.Printer, s objectstore.Store, all []backup.Summary) error {
-	if p.JSON {
-		for _, b := range listedOf(all) {
-			if err := p.Object(b); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if len(all) == 0 {
-		return p.Result(nil, "there are no backups in %s", s)
-	}
-	rows := [][]string{{"ID", "TAKEN", "AGE", "TOPICS", "PARTITIONS", "SIZE", "NEW", "STORED", "NOTES"}}
-	for _, b := range all {
-		row := []string{b.ID, output.Timestamp(b.TakenAt), ageOf(b, p.Now)}
+	head := []string{"ID", "TAKEN", "AGE", "TOPICS", "PARTITIONS", "SIZE", "NEW", "STORED", "NOTES"}
+	none := "there are no backups in " + s.String()
+	return output.List(p, listedOf(all), none, head, func(b listed) []string {
+		row := []string{b.ID, output.Timestamp(b.TakenAt), ageOf(b.Summary, p.Now)}
 		if b.Damage != nil {
 			row = append(row, "-", "-", "damaged", "-", "-")
 		} else {
@@ -91,9 +81,8 @@ func printList(p *output.Printer, s objectstore.Store, all []backup.Summary) err
 				flagvalue.RoundedSize(b.Bytes), flagvalue.RoundedSize(b.NewBytes),
 				flagvalue.RoundedSize(cmp.Or(b.ObjectBytes, b.Bytes)))
 		}
-		rows = append(rows, append(row, notesOf(b)))
-	}
-	return p.Table(rows)
+		return append(row, notesOf(b.Summary))
+	})
 }
 
 func notesOf(b backup.Summary) string {

@@ -54,8 +54,7 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 			c, ok := fileCondition(f)
 			if notBroker == nil && f.Severity == log.SeverityCorrupt {
 				c.Remedy = "see \"A lost or corrupt disk\" in the manual; if other brokers have replicas, " +
-					"this " +
-					"broker is rebuilt from them"
+					"this broker is rebuilt from them"
 			}
 			if isOfWholeDir(f.Err) {
 				c.Summary = f.Err.Error()
