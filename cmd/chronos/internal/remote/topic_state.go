@@ -18,14 +18,17 @@ import (
 const ExtraTimeout = 3 * time.Second
 
 // TopicStates returns the values with the given names, such as metadata.StatePaused, by topic and
-// name. A boolean is 0 or 1. A topic is missing if the broker does not describe it in time. Apache
-// Kafka describes a topic, but reports none of the values.
+// name. A boolean is 0 or 1. The result is nil if the broker does not respond in time, and lacks a
+// topic that it refuses. Apache Kafka describes a topic, but reports none of the values.
 func TopicStates(
 	ctx context.Context, broker kmsg.Requestor, topics []string, names ...string,
 ) map[string]map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
 	defer cancel()
-	all, _ := configs.Query{Kind: configs.Topic, Keys: names}.Describe(ctx, broker, topics...)
+	all, err := configs.Query{Kind: configs.Topic, Keys: names}.Describe(ctx, broker, topics...)
+	if err != nil {
+		return nil
+	}
 	states := map[string]map[string]int64{}
 	for _, topic := range all {
 		if topic.Err != nil {
