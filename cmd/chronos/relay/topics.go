@@ -114,10 +114,8 @@ func (r *route) ownTopics(replicas int16, l limits) []Topic {
 // create gives up the limits one by one while the cluster refuses the configs.
 func (r *route) create(ctx context.Context, client *kgo.Client, t Topic) error {
 	settings := map[string]*string{}
-	for _, all := range []map[string]string{t.Configs, t.Limits} {
-		for key, value := range all {
-			settings[key] = &value
-		}
+	for key, value := range t.Settings() {
+		settings[key] = &value
 	}
 	created, err := kadm.NewClient(client).CreateTopic(ctx, t.Partitions, t.Replicas, settings, t.Name)
 	if code, ok := errors.AsType[*kerr.Error](err); ok {

@@ -151,6 +151,10 @@ func (d *dumper) finding(found log.Finding) error {
 	return d.out.finding(found)
 }
 
+func (d *dumper) report(severity log.Severity, file string, position int64, err error) error {
+	return d.finding(log.Finding{Severity: severity, File: file, Position: position, Err: err})
+}
+
 func (d *dumper) header(kind, path string, fields ...dumpField) error {
 	return d.out.line(dumpLine{kind: kind, fields: append([]dumpField{kv("file", path)}, fields...)})
 }
@@ -177,11 +181,7 @@ func (d *dumper) directory(dir string) error {
 		path := d.fs.PathJoin(dir, name)
 		info, err := d.fs.Stat(path)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // A running server has just deleted the entry.
-			removed++
-			continue
-		case err != nil:
-			return err
+		case err != nil: // It is handled below, like an error of the dump.
 		case info.IsDir() && d.isPartOfDataDir(dir, name):
 			err = d.subdirectory(path)
 		case tier.IsManifestName(name), name == datadir.TierCopy: // They would repeat other files.
@@ -192,7 +192,7 @@ func (d *dumper) directory(dir string) error {
 			continue
 		}
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // A running server deleted the entry during the dump.
+		case errors.Is(err, fs.ErrNotExist): // A running server has just deleted the entry.
 			removed++
 		case err != nil:
 			return err
@@ -306,7 +306,7 @@ func (d *dumper) reportCorrupt(path string, err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	return d.finding(log.Finding{Severity: log.SeverityCorrupt, File: path, Err: err})
+	return d.report(log.SeverityCorrupt, path, 0, err)
 }
 
 func (d *dumper) index(path string) error {
@@ -319,9 +319,7 @@ func (d *dumper) index(path string) error {
 			return err
 		}
 		if e.Err != nil {
-			return d.finding(log.Finding{
-				Severity: log.SeverityDerived, File: path, Position: e.Position, Err: e.Err,
-			})
+			return d.report(log.SeverityDerived, path, e.Position, e.Err)
 		}
 		return d.out.line(dumpLine{kind: "entry", depth: 1, fields: []dumpField{
 			kv("byte", e.Position), kv("key", e.Key), kv("value", e.Value),
@@ -355,9 +353,7 @@ func (d *dumper) recoveryPoint(path string) error {
 		if s.Err == nil {
 			continue
 		}
-		err := d.finding(log.Finding{
-			Severity: log.SeverityDerived, File: path, Position: s.Position, Err: s.Err,
-		})
+		err := d.report(log.SeverityDerived, path, s.Position, s.Err)
 		if err != nil {
 			return err
 		}

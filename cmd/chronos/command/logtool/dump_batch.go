@@ -122,9 +122,7 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 		err = d.recordsOf(h)
 	}
 	if err != nil && !errors.Is(err, errDumpWrite) {
-		return d.finding(log.Finding{
-			Severity: log.SeverityCorrupt, File: b.File, Position: b.Position, Err: err,
-		})
+		return d.report(log.SeverityCorrupt, b.File, b.Position, err)
 	}
 	return err
 }

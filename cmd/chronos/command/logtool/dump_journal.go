@@ -3,6 +3,7 @@ package logtool
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -33,9 +34,7 @@ func (d *dumper) journal(dir, only string) error {
 // a finding, ignores errDumpLimit and returns any other error.
 func (d *dumper) handleJournalError(err error) error {
 	if corrupt, ok := errors.AsType[*journal.CorruptError](err); ok {
-		return d.finding(log.Finding{
-			Severity: log.SeverityCorrupt, File: corrupt.File, Position: corrupt.Position, Err: corrupt.Err,
-		})
+		return d.report(log.SeverityCorrupt, corrupt.File, corrupt.Position, corrupt.Err)
 	}
 	if errors.Is(err, errDumpLimit) {
 		return nil
@@ -107,19 +106,14 @@ func journalKindName(k journal.Kind) string {
 
 // journalBatches dumps the batches that an entry holds.
 func (d *dumper) journalBatches(at log.BatchAt, e journal.Entry) error {
-	var rest []byte
-	for _, chunk := range e.Payload {
-		rest = append(rest, chunk...)
-	}
+	rest := slices.Concat(e.Payload...)
 	for len(rest) > 0 {
 		b, after, err := batch.Next(rest)
 		if err == nil {
 			err = batch.CheckStored(b)
 		}
 		if err != nil {
-			return d.finding(log.Finding{
-				Severity: log.SeverityCorrupt, File: at.File, Position: at.Position, Err: err,
-			})
+			return d.report(log.SeverityCorrupt, at.File, at.Position, err)
 		}
 		at.Batch = b
 		if err := d.batch(at, false); err != nil {

@@ -28,7 +28,7 @@ func (d *dumper) manifest(path string) error {
 	for i := 0; err == nil && i < len(objects); i++ {
 		file := d.fs.PathJoin(dir, objects[i].Name)
 		if err = d.objectRange(file, objects[i].Base, objects[i].End); errors.Is(err, fs.ErrNotExist) {
-			err = d.finding(log.Finding{Severity: log.SeverityCorrupt, File: file, Err: err})
+			err = d.report(log.SeverityCorrupt, file, 0, err)
 		}
 	}
 	return err

@@ -29,10 +29,8 @@ func (d *dumper) extents(path string) error {
 			return err
 		}
 		if !isValid {
-			return d.finding(log.Finding{
-				Severity: log.SeverityInfo, File: path, Position: at,
-				Err: errors.New("the server ignores this entry, which is corrupt or was left by a crash"),
-			})
+			return d.report(log.SeverityInfo, path, at,
+				errors.New("the server ignores this entry, which is corrupt or was left by a crash"))
 		}
 		return d.out.line(dumpLine{kind: "extent", depth: 1, fields: []dumpField{
 			kv("byte", at), kv("position", e.Pos), kv("bytes", e.Length),
@@ -51,10 +49,8 @@ func (d *dumper) sharedFile(path string) error {
 	for pos, n := 0, 0; pos < len(p) && err == nil; {
 		at, b := nextIntact(p, pos)
 		if i := slices.IndexFunc(p[pos:at], func(c byte) bool { return c != 0 }); i >= 0 {
-			err = d.finding(log.Finding{
-				Severity: log.SeverityInfo, File: path, Position: int64(pos), Err: errors.New(
-					"no intact batch begins here; chronos log verify shows whether a partition needs one"),
-			})
+			err = d.report(log.SeverityInfo, path, int64(pos), errors.New(
+				"no intact batch begins here; chronos log verify shows whether a partition needs one"))
 		}
 		if err == nil && b != nil && int64(b.LastOffset()) >= d.o.from {
 			if err = d.countItem(&n); err == nil {

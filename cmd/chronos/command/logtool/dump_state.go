@@ -1,6 +1,7 @@
 package logtool
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -86,7 +87,7 @@ func (d *dumper) producer(p producers.SnapshotProducer) error {
 func (d *dumper) compaction(path string) error {
 	state, err := log.InspectCompaction(d.fs, path)
 	if errors.Is(err, log.ErrCorrupt) {
-		return d.finding(log.Finding{Severity: log.SeverityDerived, File: path, Err: err})
+		return d.report(log.SeverityDerived, path, 0, err)
 	}
 	if err != nil {
 		return d.reportCorrupt(path, err)
@@ -112,7 +113,7 @@ func (d *dumper) txnIndex(path string) error {
 		}})
 	})
 	if errors.Is(err, txnindex.ErrCorrupt) {
-		return d.finding(log.Finding{Severity: log.SeverityDerived, File: path, Err: err})
+		return d.report(log.SeverityDerived, path, 0, err)
 	}
 	return err
 }
@@ -150,10 +151,7 @@ func (d *dumper) verify(path string, isDir bool) error {
 		}
 	}
 	err := d.verifyDir(dir, report)
-	if err == nil {
-		err = failed
-	}
-	return err
+	return cmp.Or(err, failed)
 }
 
 // verifyDir detects the kind of a directory from its contents, and runs the matching verification.

@@ -1,6 +1,7 @@
 package logtool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -90,11 +91,8 @@ func (v *verifier) run(ctx context.Context, o inspect.VerifyOptions) error {
 	if err != nil && ctx.Err() != nil {
 		return errInterrupted
 	}
-	if err != nil {
+	if err := cmp.Or(err, v.failed); err != nil {
 		return err
-	}
-	if v.failed != nil {
-		return v.failed
 	}
 	if err := v.summary(dirs, clock.Real().Now().Sub(began)); err != nil {
 		return err
@@ -136,9 +134,7 @@ func (p *Progress) Clear() {
 func (v *verifier) finding(found log.Finding) {
 	v.found[found.Severity]++
 	v.Clear()
-	if err := v.out.finding(found); v.failed == nil {
-		v.failed = err
-	}
+	v.failed = cmp.Or(v.failed, v.out.finding(found))
 }
 
 // directory prints a line for a verified directory. Text output omits the line while a progress bar
@@ -157,9 +153,7 @@ func (v *verifier) directory(f inspect.VerifiedDir) {
 		kv("name", f.Name), kv("dir", f.Dir), kv("segments", segments), kv("batches", batches),
 		kv("bytes", bytes), kv("damaged_places", f.Problems),
 	}})
-	if v.failed == nil {
-		v.failed = err
-	}
+	v.failed = cmp.Or(v.failed, err)
 }
 
 // summary prints the final line with the totals.

@@ -68,8 +68,8 @@ func (r report) writePart(w io.Writer, p *queue.Part) {
 	}
 	fmt.Fprintf(w, "%s: %s %s", verb[p.Action], r.plan.Noun(p), output.Visible(&p.Name, nil))
 	if p != &r.plan.Group {
-		fmt.Fprintf(w, ", %s%s, %s", countOf(p.Settings[settingPartitions], "partition"),
-			remark(p, settingPartitions), countOf(p.Settings[settingReplicas], "replica"))
+		fmt.Fprintf(w, ", %s%s, %s", output.CountOf(p.Settings[settingPartitions], "partition"),
+			remark(p, settingPartitions), output.CountOf(p.Settings[settingReplicas], "replica"))
 	} else if r.plan.SetsOffsets {
 		fmt.Fprintf(w, ", starting at the earliest job of %s", r.plan.Topic.Name)
 	}
@@ -94,13 +94,6 @@ func remark(p *queue.Part, name string) string {
 	return ""
 }
 
-func countOf(n, noun string) string {
-	if n == "1" {
-		return "1 " + noun
-	}
-	return n + " " + noun + "s"
-}
-
 // retries says how long a failing job is retried. Jitter only makes that longer.
 func (r report) retries() string {
 	config := func(name, fallback string) float64 {
@@ -114,7 +107,8 @@ func (r report) retries() string {
 	for retry := 0.0; first > 0 && retry < config(queue.ConfigAttempts, "")-1; retry++ {
 		totalMs += max(first, min(first*math.Pow(factor, retry), longest))
 	}
-	text := "A failing job gets " + countOf(r.plan.Group.Settings[queue.ConfigAttempts], "attempt")
+	text := "A failing job gets " +
+		output.CountOf(r.plan.Group.Settings[queue.ConfigAttempts], "attempt")
 	if totalMs == 0 {
 		return text + ", without a wait between them."
 	}

@@ -89,11 +89,11 @@ func (p *Printer) Section(tables ...[][]string) error {
 }
 
 // CountOf formats a number with its noun, such as "1 record" or "2 records".
-func CountOf(n int64, noun string) string {
-	if n == 1 {
+func CountOf[N int | int64 | string](n N, noun string) string {
+	if fmt.Sprint(n) == "1" {
 		return "1 " + noun
 	}
-	return strconv.FormatInt(n, 10) + " " + noun + "s"
+	return fmt.Sprintf("%v %ss", n, noun)
 }
 
 // Value prints a record's value below its other fields. The value is given as in Visible.

@@ -259,8 +259,7 @@ func (c *Client) checkHasGroups(ctx context.Context, id string) error {
 		return nil
 	}
 	_, err := c.topic(ctx, c.n.o.OffsetsTopic)
-	refusal, ok := errors.AsType[*Error](err)
-	if ok && refusal.Kind == UnknownTopic {
+	if isKind(err, UnknownTopic) {
 		return groupError(id, kerr.GroupIDNotFound)
 	}
 	return err

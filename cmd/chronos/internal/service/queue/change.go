@@ -113,11 +113,7 @@ func (a admin) planChange(ctx context.Context, o *options) (*Plan, error) {
 // lookAtQueue reads the state of a queue that must exist. The name may also be the ID of a group
 // whose topics have other names, as chronos queue list shows it. The state then has no topic.
 func (a admin) lookAtQueue(ctx context.Context, o *options) (s state, err error) {
-	if err := a.lookAtMembers(ctx, o, &s); err != nil {
-		return s, err
-	}
-	s.groupTopics, err = a.groupTopics(ctx, o.group)
-	if err != nil {
+	if err := a.lookAtGroup(ctx, o, &s); err != nil {
 		return s, err
 	}
 	if s.isSubscribed || slices.Contains(s.groupTopics, o.name) {

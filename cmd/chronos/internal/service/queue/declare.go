@@ -267,9 +267,7 @@ func (o *options) findKept(p *Plan, s *state) {
 			})
 			switch {
 			case !one.before.isSet[name], isWanted, slices.Contains(neverReset, name):
-			case GuardsRecords(name):
-				one.Kept = append(one.Kept, name)
-			case o.declared.resets && !one.IsShared:
+			case o.declared.resets && !one.IsShared && !GuardsRecords(name):
 				one.reset(name)
 			default:
 				one.Kept = append(one.Kept, name)

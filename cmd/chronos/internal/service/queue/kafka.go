@@ -38,13 +38,9 @@ func (a admin) look(
 		s.topic, err = a.lookAtTopic(ctx, o.name)
 		return s, err
 	}
-	if err := a.lookAtMembers(ctx, o, &s); err != nil {
-		return s, err
-	}
 	// The offsets are read before the settings. Another run of the command writes them last, so a
 	// queue that has offsets is seen with all its settings.
-	s.groupTopics, err = a.groupTopics(ctx, o.group)
-	if err != nil {
+	if err := a.lookAtGroup(ctx, o, &s); err != nil {
 		return s, err
 	}
 	s.topic, err = a.lookAtTopic(ctx, o.name)
@@ -81,7 +77,8 @@ func (a admin) look(
 	return s, err
 }
 
-func (a admin) lookAtMembers(ctx context.Context, o *options, s *state) error {
+// lookAtGroup reads the members of the group, and then the topics in which it has offsets.
+func (a admin) lookAtGroup(ctx context.Context, o *options, s *state) error {
 	request := kmsg.ShareGroupDescribeRequest{GroupIDs: []string{o.group}}
 	response, err := request.RequestWith(ctx, a.client.Coordinator(o.group))
 	if code, ok := errors.AsType[*kerr.Error](err); ok { // The search for the coordinator has failed.
@@ -106,7 +103,8 @@ func (a admin) lookAtMembers(ctx context.Context, o *options, s *state) error {
 			s.isSubscribed = s.isSubscribed || slices.Contains(m.SubscribedTopicNames, o.name)
 		}
 	}
-	return nil
+	s.groupTopics, err = a.groupTopics(ctx, o.group)
+	return err
 }
 
 // groupTopics returns the topics in which a group has a start offset.

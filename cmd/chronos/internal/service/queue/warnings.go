@@ -115,7 +115,7 @@ func (a admin) planWarnings(ctx context.Context, p *Plan) []Warning {
 	if p.Group.Settings[metadata.ConfigShareUnique] == "true" {
 		return append(all, uniqueWarnings(p.Topic.Name, partitions)...)
 	}
-	if p.Topic.Action != ActionChange || !p.Topic.Grows() {
+	if !p.Topic.Grows() {
 		return all
 	}
 	return append(all, TopicWarnings(ctx, a.client, p.Topic.Name, partitions)...)
