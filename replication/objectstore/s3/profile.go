@@ -41,7 +41,8 @@ func loadProfile(ctx context.Context, files vfs.FS, e config.EnvConfig) (p profi
 			if env(variable) == "" {
 				continue
 			}
-			if p.missing = fmt.Errorf("read %s: %w", variable, err); !errors.Is(err, fs.ErrNotExist) {
+			p.missing = fmt.Errorf("read %s: %w", variable, err)
+			if !errors.Is(err, fs.ErrNotExist) {
 				return p, p.missing
 			}
 			continue

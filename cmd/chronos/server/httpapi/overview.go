@@ -115,7 +115,8 @@ func (q query) sharePage() (p sharePage, err error) {
 		p.search = strings.ToLower(*search)
 	}
 	if counts != nil {
-		if p.hasCounts, err = q.boolean("counts"); err != nil {
+		p.hasCounts, err = q.boolean("counts")
+		if err != nil {
 			return p, err
 		}
 	}
