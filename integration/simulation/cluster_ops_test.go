@@ -85,12 +85,16 @@ func (c *cluster) exchangeSome() {
 // follow lets the schedules of a follower make a step.
 func (c *cluster) follow() {
 	if n := c.someOther(); n != nil && !c.hasTakenOver(n) {
-		c.w.logf("member %d follows", n.id)
-		c.on(n, func() error {
-			_, err := n.m.DeliverOnce()
-			return err
-		})
+		c.followOn(n)
 	}
+}
+
+func (c *cluster) followOn(n *machine) (survived bool) {
+	c.w.logf("member %d follows", n.id)
+	return c.on(n, func() error {
+		_, err := n.m.DeliverOnce()
+		return err
+	})
 }
 
 // hasTakenOver reports whether n is a new leader that the workload does not know yet. Such a broker
@@ -99,25 +103,37 @@ func (c *cluster) hasTakenOver(n *machine) bool { return n.status().Leads && n.s
 
 // housekeep runs one background job on a follower.
 func (c *cluster) housekeep() {
-	n, w := c.someOther(), c.w
-	if n == nil || n.status().Leads {
-		return
+	if n := c.someOther(); n != nil && !n.status().Leads {
+		c.runJob(n, oneOf(c.w.rng, retainJob, compactJob, cleanJob, cleanJob, checkpointJob, flushJob))
 	}
+}
+
+// followerJob is a background job of a follower.
+type followerJob string
+
+const (
+	retainJob     followerJob = "retention"
+	compactJob    followerJob = "compaction"
+	cleanJob      followerJob = "cleaning"
+	checkpointJob followerJob = "a checkpoint"
+	flushJob      followerJob = "an index flush"
+)
+
+func (c *cluster) runJob(n *machine, job followerJob) (survived bool) {
 	before := n.m.Metrics()
-	job := w.rng.IntN(6)
-	w.logf("member %d does job %d", n.id, job)
-	survived := c.on(n, func() (err error) {
+	c.w.logf("member %d runs %s", n.id, job)
+	survived = c.on(n, func() (err error) {
 		switch job {
-		case 0:
+		case retainJob:
 			err = n.m.Retain()
-		case 1:
+		case compactJob:
 			n.m.SweepIDs()
 			n.m.CompactAll()
-		case 2, 3:
+		case cleanJob:
 			n.m.CleanStaging()
-		case 4:
+		case checkpointJob:
 			err = n.m.CheckpointAll()
-		default:
+		case flushJob:
 			err = n.m.FlushIndex()
 		}
 		if partition.IsTransient(err) && n.diskFailed() {
@@ -126,7 +142,26 @@ func (c *cluster) housekeep() {
 		return err
 	})
 	if survived && n.m.Metrics().StagingBytes < before.StagingBytes {
-		w.totals[followerCleanings]++
+		c.w.totals[followerCleanings]++
+	}
+	return survived
+}
+
+// followCleaning lets most followers clean after their leader, under the current faults. They must first learn its
+// bounds, apply its record states and write a checkpoint, which random operations seldom do in this order.
+func (c *cluster) followCleaning() {
+	isServing := c.w.act("spread the bounds", func() error {
+		ticks := 0
+		c.waitUntil("a moment has passed", func() bool { ticks++; return ticks > 2 })
+		return nil
+	})
+	if !isServing {
+		return
+	}
+	for _, n := range c.others() {
+		if !n.status().Leads && !c.w.oneIn(4) && c.followOn(n) && c.runJob(n, checkpointJob) {
+			c.runJob(n, cleanJob)
+		}
 	}
 }
 

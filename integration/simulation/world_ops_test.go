@@ -140,6 +140,9 @@ func (w *world) cleanStaging() {
 	})
 	if survived && w.m.Metrics().StagingBytes < before {
 		w.totals[cleanings]++
+		if w.cluster != nil {
+			w.cluster.followCleaning()
+		}
 	}
 }
 
