@@ -180,6 +180,34 @@ func TestHalfSpentFollowerCatchesUp(t *testing.T) {
 	})
 }
 
+// TestReturningVoterSparesTheReserve lets a broker return with space while due records wait. A follower with half a
+// reserve gets that broker's heartbeats, but at first no Hellos.
+func TestReturningVoterSparesTheReserve(t *testing.T) {
+	onSmallDisks(t, func(d *diskScenario, m []*machine) {
+		due := d.now.Add(30 * time.Second)
+		for i := range int32(8 * bulkPartitions) {
+			l := &message{topic: d.bulk, index: i % bulkPartitions, due: due, padding: bulkBytes}
+			d.finish("a record is scheduled", d.post(l))
+		}
+		m[1].leave(0)
+		m[2].leave(0)
+		for m[2].m.Disk().Level < space.HalfSpent {
+			l := &message{topic: d.main, cancels: "x", padding: bulkBytes}
+			d.finish("a cancellation is acknowledged", d.post(l))
+		}
+		d.until("the records are due", func() bool { return d.now.After(due) })
+		d.drops = func(f *frame) bool { return f.from == m[1] && f.to == m[2] && f.isOfData() }
+		m[2].broker.Gone(m[1].addr)
+		m[1].leave(1 << 30)
+		d.rounds(4)
+		d.drops = nil
+		d.rounds(20)
+		if u := m[2].m.Disk(); u.Held < u.Size*3/8 {
+			d.fail("the deliveries have left %+v", u)
+		}
+	})
+}
+
 func TestMoveOffAFullDisk(t *testing.T) {
 	onSmallDisks(t, func(d *diskScenario, m []*machine) {
 		// Every Raft group gets partitions that stay, so that each has to be split.

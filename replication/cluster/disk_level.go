@@ -38,6 +38,13 @@ func (d memberDisks) Level(id raftgroup.MemberID) space.Level {
 	return d.b.View().DiskLevel(node)
 }
 
+// IsRunning implements raftgroup.Disks.
+func (d memberDisks) IsRunning(id raftgroup.MemberID) bool {
+	s := d.b.View().Broker(topology.NodeOf(id))
+	isOfGroup := func(m topology.MemberState) bool { return m.Group == d.m.id }
+	return s != nil && s.IsAlive && !s.DiskHangs && slices.ContainsFunc(s.Members, isOfGroup)
+}
+
 // Usage implements raftgroup.Disks.
 func (d memberDisks) Usage() space.Usage { return d.b.node.Reserve.Usage() }
 

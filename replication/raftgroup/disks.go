@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/space"
@@ -16,6 +17,9 @@ import (
 type Disks interface {
 	// Level returns the last known level of a member's disk, or Ample. It must not block.
 	Level(id MemberID) space.Level
+	// IsRunning reports whether the broker that has sent a member's level runs a member of this Raft
+	// group. It must not block.
+	IsRunning(id MemberID) bool
 	// Usage describes the local disk.
 	Usage() space.Usage
 	// Trim makes a local replica blank, like Replica.Reset, and then deletes the segments of its
@@ -26,6 +30,9 @@ type Disks interface {
 // lowBacklogBytes replaces Options.BacklogBytes on disks that are nearly full. Whatever is
 // uncommitted when a follower's disk fills up must fit into its reserve.
 const lowBacklogBytes = 1 << 20
+
+// helloWaitTicks is how long a follower declines a batch while it expects a voter's Hello.
+const helloWaitTicks = 2 * heartbeatTicks
 
 // errNoRoom means that a follower has declined batches in order to keep its disk reserve.
 var errNoRoom = fmt.Errorf("%w: the rest of the disk reserve is kept for elections and deletions",
@@ -143,7 +150,7 @@ func (g *Group) checkRoom(m *mark, leaderCommit Index) error {
 	if !m.hasBatches() {
 		return nil
 	}
-	if isCommitted := m.index() <= leaderCommit; g.mayStore(isCommitted) {
+	if isCommitted := m.index() <= leaderCommit; g.mayStore(isCommitted) && !g.awaitsHello() {
 		g.countStored(m.batchBytes, isCommitted)
 		g.health.isDeclining = false
 		return nil
@@ -152,6 +159,22 @@ func (g *Group) checkRoom(m *mark, leaderCommit Index) error {
 		g.health.isDeclining, g.health.decliningSince = true, g.now
 	}
 	return errNoRoom
+}
+
+// awaitsHello reports whether this follower should spare the second half of its reserve, because a
+// voter has just returned. The leader may already accept records for that voter's disk, while this
+// follower takes the voter for down, and itself for needed.
+func (g *Group) awaitsHello() bool {
+	h := &g.health
+	if g.diskLevel(g.o.ID) < space.HalfSpent ||
+		h.isDeclining && g.now-h.decliningSince >= helloWaitTicks {
+		return false
+	}
+	return slices.ContainsFunc(g.marks.applied.voters(), func(id MemberID) bool {
+		p := g.peers[id]
+		return id != g.o.ID && (p == nil || !p.isAlive(g.now)) && g.diskLevel(id) < space.Full &&
+			g.o.Disks.IsRunning(id)
+	})
 }
 
 // isLeftBehind reports whether this follower has had no room for committed marks for a while. It
