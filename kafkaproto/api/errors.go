@@ -199,6 +199,7 @@ var mappings = []mapping{
 
 	// replication/reassign.
 	{reassign.ErrRefused, kerr.InvalidRequest},
+	{reassign.ErrStale, kerr.InvalidRequest},
 	{reassign.ErrOverlap, kerr.ReassignmentInProgress},
 	{reassign.ErrNothingRunning, kerr.NoReassignmentInProgress},
 
