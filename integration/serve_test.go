@@ -48,13 +48,18 @@ func TestStopAndStart(t *testing.T) {
 	s.Stop()
 	s.Up()
 	produceSync(t, cl, &kgo.Record{Value: []byte("after")}) // with the next sequence
-	got := consume(t, s.Addr(), topic, 3)
-	for i, want := range []string{"now", "after", "later"} {
+	wasInTime := time.Now().Before(due)
+	got, order := consume(t, s.Addr(), topic, 3), []string{"now", "after", "later"}
+	later := 2
+	if !wasInTime && string(got[1].Value) == "later" { // The restart has taken until the due time.
+		order, later = []string{"now", "later", "after"}, 1
+	}
+	for i, want := range order {
 		if string(got[i].Value) != want || got[i].Offset != int64(i) {
 			t.Errorf("record %d is %q at offset %d, want %q", i, got[i].Value, got[i].Offset, want)
 		}
 	}
-	if at := headerMs(t, got[2].Record, headerScheduledFor); at != due.UnixMilli() {
+	if at := headerMs(t, got[later].Record, headerScheduledFor); at != due.UnixMilli() {
 		t.Errorf("due %d after the restart, want %d", at, due.UnixMilli())
 	}
 }
