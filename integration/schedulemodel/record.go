@@ -239,6 +239,9 @@ func (r *Record) advance(due, deliveredMs int64) error {
 	if unmoved {
 		r.bases = []int64{due}
 	}
+	if r.delivered == 0 {
+		r.bases = slices.Concat(r.bases, r.movedFrom(due))
+	}
 	r.delivered++
 	r.times, r.moves, r.moved, r.armedAt, r.lateCancel = nil, nil, false, 0, false
 	r.stalled = false

@@ -64,6 +64,21 @@ func (r *Record) isInherited(due int64) bool {
 	})
 }
 
+// movedFrom returns the possible times by the rule of an occurrence that an operator may have moved
+// to due, before r inherited it. The occurrence after it counts from there.
+func (r *Record) movedFrom(due int64) []int64 {
+	var times []int64
+	for _, earlier := range r.continues {
+		if slices.Contains(earlier.moves, due) {
+			times = append(times, earlier.times...)
+		}
+		if earlier.delivered == 0 {
+			times = append(times, earlier.movedFrom(due)...)
+		}
+	}
+	return times
+}
+
 // earlierRuns returns an upper bound for the deliveries of the earlier declarations. It counts one
 // extra for each, which a crash may have undone.
 func (r *Record) earlierRuns() (runs int32) {
