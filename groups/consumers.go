@@ -139,7 +139,7 @@ func (c *Coordinator) consumersOf(
 
 // moment returns the current time and topic metadata.
 func (e *env) moment(fx *effects) consumer.Moment {
-	return consumer.Moment{Now: fx.Now, Topics: e.o.Topics()}
+	return consumer.Moment{Now: fx.Now, NowMs: fx.NowMs(), Topics: e.o.Topics()}
 }
 
 func (g *group) consumerHeartbeat(

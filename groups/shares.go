@@ -234,6 +234,7 @@ func (g *group) sharesLoaded(fx *effects) {
 		return
 	}
 	g.protocolType = shareType
+	g.shares.ResumeRate(g.env.moment(fx))
 	g.forgetDeletedShares(fx)
 	g.storeShares(fx, g.shares.Migrate(g.env.o.Topics()), func(*effects, error) {})
 	g.env.addShareGroup()

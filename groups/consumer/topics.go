@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Topics is an immutable snapshot of the topics that can be consumed.
@@ -21,7 +22,8 @@ type Topics interface {
 
 // Moment holds the external inputs of an operation: the time and the topic metadata.
 type Moment struct {
-	Now    time.Time
+	Now    time.Time    // monotonic
+	NowMs  clock.UnixMs // the wall clock, for times that are stored
 	Topics Topics
 	// Found is the completed search for this operation, or nil.
 	Found *Search

@@ -155,7 +155,10 @@ func (w *harness) openCoordinator() {
 		Partitions: 1, Clock: w.clock, Topics: func() consumer.Topics { return oneTopic{w.partitions} },
 		OpenLog: func(int32) (coordinator.Log, error) { return w.log, nil },
 		ShareOf: func(string) share.Options {
-			return share.Options{SessionTimeout: cmp.Or(time.Duration(w.sessionTimeout.Load()), 1000*time.Hour), MaxSize: 1}
+			return share.Options{
+				SessionTimeout: cmp.Or(time.Duration(w.sessionTimeout.Load()), 1000*time.Hour), MaxSize: 1,
+				StoresStartBound: true,
+			}
 		},
 	}))
 	<-w.coordinator.Ready()

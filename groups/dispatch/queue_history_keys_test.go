@@ -68,7 +68,7 @@ func (h *queueHistory) probeTurns(p *partition) {
 }
 
 // checkRates checks the starts in every interval. A limit saves up one job, and those of 200 ms or,
-// without the burst, 50 ms. Each new coordinator allows one job, and each new leader saves up anew.
+// without the burst, 50 ms. Each new leader saves up anew for the rate of a key.
 func (h *queueHistory) checkRates() {
 	saved, keyRate := 0.2, h.settings.Keys.Pace.Rate
 	if h.policy.HasNoBurst {
@@ -82,11 +82,6 @@ func (h *queueHistory) checkRates() {
 			}
 			seconds := s.received.Sub(from).Seconds()
 			allowed := 1.001 + h.policy.Rate*(seconds+saved)
-			for _, at := range h.restarts {
-				if !at.Before(from) && !at.After(s.received) {
-					allowed++
-				}
-			}
 			started++
 			if h.policy.Rate > 0 && started > allowed {
 				h.fail(nil, "%v jobs have started in %v s from %v", started, seconds, from.Sub(h.clock.began))

@@ -104,9 +104,8 @@ type queueHistory struct {
 	members  []*member
 	starts   []start
 	receipts []receipt
-	restarts []time.Time // of the coordinator
-	pauses   int         // changes of the pause
-	commands int         // in progress
+	pauses   int // changes of the pause
+	commands int // in progress
 	trace    []string
 }
 
@@ -259,7 +258,6 @@ func (h *queueHistory) fault(m *member) {
 		}
 	case kind == 5:
 		h.tracef("the coordinator crashes")
-		h.restarts = append(h.restarts, time.Now())
 		h.crashCoordinator(h.rng)
 	case kind == 6:
 		h.log.Hold()

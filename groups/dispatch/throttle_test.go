@@ -104,6 +104,26 @@ func TestRateLimitIsUsedAndShared(t *testing.T) {
 	}
 }
 
+// The coordinator restarts more often than a job may start, and once before the first job.
+func TestNewCoordinatorsKeepASlowRate(t *testing.T) {
+	withHarness(t, defaults(), func(w *harness) {
+		w.policy.Rate = 1.0 / 60
+		m, rng := w.joined(1)[0], rand.New(rand.NewPCG(1, 1))
+		w.parts[0].produce(10)
+		var rounds []int
+		for round := range 11 {
+			w.crashCoordinator(rng)
+			for range m.do(request{limits: exactly(1), wait: time.Second}).deliveries {
+				rounds = append(rounds, round)
+			}
+			w.advance(13 * time.Second)
+		}
+		if got := fmt.Sprint(rounds); got != "[0 5 10]" {
+			t.Errorf("with a round every 13 or 14 s, jobs have started in the rounds %s", got)
+		}
+	})
+}
+
 func TestConcurrencyLimitIsUsedAndShared(t *testing.T) {
 	for _, limit := range middleIfShort([]int{1, 3, 10}) {
 		s := defaults()

@@ -19,8 +19,8 @@ const (
 	leadWindows = 8
 )
 
-// Controller is the coordinator's state of one group. The zero value is ready to use. It is not
-// stored, so a new coordinator starts without saved-up rate and without permits.
+// Controller is the coordinator's state of one group. The zero value lets one job start at once. It
+// is not stored, so a new coordinator has no permits, and calls EmptyAt if jobs may have started.
 type Controller struct {
 	tokens     float64 // jobs that the rate limit allows now
 	refilledAt time.Time
@@ -95,7 +95,13 @@ func (c *Controller) register(r *Report, now time.Time) *broker {
 	return b
 }
 
+// EmptyAt makes the rate limit count as used up at a time in the past.
+func (c *Controller) EmptyAt(at time.Time) { c.tokens, c.refilledAt = 0, at }
+
 func (c *Controller) refill(p Pace, now time.Time) {
+	if p.Rate == 0 {
+		return // A rate that is set later counts the time without one as idle.
+	}
 	if c.refilledAt.IsZero() {
 		c.tokens, c.refilledAt = 1, now
 	}

@@ -39,6 +39,8 @@ type Options struct {
 	AssignsAll bool
 	// StartsAtEarliest is set if the reset policy is "earliest". See LeftStarts.
 	StartsAtEarliest bool
+	// StoresStartBound is set if the feature level allows SaveStartBound.
+	StoresStartBound bool
 }
 
 // DefaultOptions returns Kafka's defaults.
@@ -72,7 +74,8 @@ type Group struct {
 	// memberBytes and stateBytes are the memory used by the members and the partitions.
 	memberBytes, stateBytes int64
 
-	flow flow.Controller // not stored
+	flow       flow.Controller // not stored
+	startBound startBound
 }
 
 type member struct {

@@ -30,7 +30,11 @@ func (g *Group) advise(q *Exchange, a *ExchangeResponse, at consumer.Moment) flo
 	if q.Flow.Concurrency > 0 {
 		known.Running = g.running(at.Now, q.Flow.Lock)
 	}
-	return g.flow.Advise(q.Flow, known, at.Now)
+	advice := g.flow.Advise(q.Flow, known, at.Now)
+	if q.Flow.Rate > 0 && q.Flow.Starts > 0 && !advice.IsRefused {
+		g.startBound.cover(at.NowMs)
+	}
+	return advice
 }
 
 // running counts the acquired records. It uses the latest write of each partition even if that is

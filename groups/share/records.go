@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // The record type is in the first two bytes of the key. These values are far above Kafka's, so that
@@ -38,6 +39,14 @@ func (g *Group) partitionKey(kind int16, p Partition) []byte {
 }
 
 func newValue() []byte { return kbin.AppendInt16(make([]byte, 0, 96), valueVersion) }
+
+func (g *Group) groupRecord() consumer.Record {
+	value := kbin.AppendInt32(newValue(), g.epoch)
+	if bound := g.startBound.written; bound != 0 {
+		value = kbin.AppendInt64(value, int64(bound))
+	}
+	return consumer.Record{Key: g.key(kindGroup), Value: value}
+}
 
 func (g *Group) memberRecord(id string) consumer.Record {
 	r, m := consumer.Record{Key: kbin.AppendString(g.key(kindMember), id)}, g.members[id]
@@ -96,8 +105,7 @@ func (g *Group) deltaRecord(c *Change, slot int) consumer.Record {
 // fenced after a restart and rejoins, without losing its acquired records.
 func (g *Group) Save() (records []consumer.Record, undo func()) {
 	if g.savedEpoch != g.epoch {
-		records = append(records,
-			consumer.Record{Key: g.key(kindGroup), Value: kbin.AppendInt32(newValue(), g.epoch)})
+		records = append(records, g.groupRecord())
 	}
 	ids := slices.Sorted(maps.Keys(g.unsaved))
 	for _, id := range ids {
@@ -149,10 +157,7 @@ func (g *Group) Replay(key, value []byte) (err error) {
 	}
 	switch kind {
 	case kindGroup:
-		g.epoch, g.isStored = 0, b != nil
-		if g.isStored {
-			g.epoch = b.Int32()
-		}
+		g.replayGroup(b)
 	case kindMember:
 		g.replayMember(k.String(), b)
 	case kindAccount:
@@ -176,6 +181,18 @@ func (g *Group) Replay(key, value []byte) (err error) {
 		return fmt.Errorf("group %q: record of kind %d: %w", g.id, kind, err)
 	}
 	return nil
+}
+
+func (g *Group) replayGroup(b *kbin.Reader) {
+	g.epoch, g.isStored, g.startBound = 0, b != nil, startBound{}
+	if b == nil {
+		return
+	}
+	g.epoch = b.Int32()
+	if len(b.Src) > 0 {
+		bound := clock.UnixMs(b.Int64())
+		g.startBound = startBound{bound, bound, bound}
+	}
 }
 
 func (g *Group) replayMember(id string, b *kbin.Reader) {

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -73,6 +74,8 @@ type Write struct {
 	next      *version // nil removes the state
 	// endsSweeps means that the records include tombstones for all slices.
 	endsSweeps bool
+	// startBound is set in a write of SaveStartBound, which belongs to no partition.
+	startBound clock.UnixMs
 }
 
 func (g *Group) snapshot(p Partition, next version) Write {
@@ -153,6 +156,12 @@ func (g *Group) removeIfEmpty(p Partition, s *storedPartition) {
 // CompleteWrite applies the outcome of a write. The writes of a partition must be completed in log
 // order.
 func (g *Group) CompleteWrite(w Write, isDurable bool) {
+	if w.startBound != 0 {
+		if isDurable {
+			g.startBound.durable = w.startBound
+		}
+		return
+	}
 	s := g.partitions[w.partition]
 	s.inFlight, s.lastWriteFailed, s.failed = s.inFlight-1, !isDurable, nil
 	switch {

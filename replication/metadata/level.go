@@ -40,6 +40,9 @@ var FeatureLargeProgress = Feature{7, "finishing many separate dead jobs"}
 // FeaturePartitionCounts lets the bounds of a partition carry its topic's partition count.
 var FeaturePartitionCounts = Feature{7, "telling later leaders of a topic's added partitions"}
 
+// FeatureStartBounds lets the record of a share group say when it last started a job under a rate.
+var FeatureStartBounds = Feature{7, "carrying a rate limit over to a new coordinator"}
+
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }
 
