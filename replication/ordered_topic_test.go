@@ -150,3 +150,72 @@ func TestANewLeaderKeepsPlainRecordsBehindHeldOnes(t *testing.T) {
 	f.idle()
 	f.wantCommitted("1", "plain", "2", "3")
 }
+
+func (n *node) setClockBack(by time.Duration) { n.clock.Set(n.clock.Now().Add(-by)) }
+
+func TestDueRecordsKeepTheirOrderWhenTheClockGoesBack(t *testing.T) {
+	for name, interrupt := range interruptions {
+		for _, isPaused := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, " ", isPaused), func(t *testing.T) {
+				n := startNode(t).orderTopics()
+				n.setPaused(isPaused)
+				n.append(n.lines(noProducer, "1 schedule-id=a"))
+				n.noError(n.CommitOnce())
+				n.setClockBack(2 * time.Second)
+				interrupt(n)
+				n.append(n.lines(noProducer, "2 schedule-id=b"))
+				n.idle()
+				n.setClockBack(2 * time.Second)
+				n.append(n.lines(noProducer, "3 schedule-delay=0"))
+				n.idle()
+				n.setPaused(false)
+				n.advance(4 * time.Second)
+				n.wantValues("1", "2", "3")
+			})
+		}
+	}
+}
+
+func TestATransactionKeepsItsOrderWhenTheClockGoesBack(t *testing.T) {
+	for name, interrupt := range interruptions {
+		t.Run(name, func(t *testing.T) {
+			n := startNode(t).orderTopics()
+			n.sendLinesInTxn(0, "1 schedule-id=a")
+			n.setClockBack(2 * time.Second)
+			n.sendLinesInTxn(1, "2 schedule-id=b", "3")
+			interrupt(n)
+			n.commitIn(0)
+			n.append(n.lines(noProducer, "4 schedule-id=c"))
+			n.advance(2 * time.Second)
+			n.wantCommitted("1", "2", "3", "4")
+		})
+	}
+}
+
+func TestALeaderWithASlowerClockKeepsDueRecordsInOrder(t *testing.T) {
+	c := startTrio(t)
+	n, f := c.leader.orderTopics(), c.followers()[0].orderTopics()
+	n.put(rec{"far", at(60_000)})
+	n.setPaused(true)
+	n.appendAcked(n.lines(noProducer, "1 schedule-id=a"))
+	c.transferTo(f)
+	f.setClockBack(400 * time.Millisecond)
+	f.appendAcked(f.lines(noProducer, "2 schedule-id=b"))
+	f.setPaused(false)
+	f.advance(time.Second)
+	f.wantCommitted("1", "2")
+}
+
+func TestOnlyAnUndeliveredRecordMakesAnOrderedTopicWaitForTheClock(t *testing.T) {
+	n := startNode(t).orderTopics()
+	n.appendAcked(n.lines(noProducer, "1 schedule-id=a"))
+	n.setClockBack(30 * time.Second)
+	n.append(n.lines(noProducer, "2 schedule-id=b"))
+	n.appendAcked(n.lines(noProducer, "3 schedule-id=c"))
+	n.wantValues("1", "2", "3")
+
+	n.append(n.lines(noProducer, "stranded schedule-id=d"))
+	n.setClockBack(time.Hour)
+	n.appendAcked(n.lines(noProducer, "4 schedule-id=e"))
+	n.wantValues("1", "2", "3", "4")
+}

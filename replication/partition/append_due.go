@@ -92,6 +92,7 @@ func (p *Partition) inheritedLocked() *dueids.Inherited {
 // trackDueLocked remembers the due records of an appended batch until they are delivered.
 func (p *Partition) trackDueLocked(end batch.Offset, info *staging.Info, st *appendState) {
 	if info.DueNow > 0 {
+		p.mu.dueAt = p.timeInOrderLocked(info.DueNowAt)
 		p.mu.dueEnd = end
 	}
 	if st.due.isRewritten {

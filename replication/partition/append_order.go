@@ -1,14 +1,19 @@
 package partition
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // A pause or an open transaction holds the records that are due at once. In the topic of an ordered
-// queue, this file keeps plain records behind them. See "Ordered topics" in replication/DESIGN.md.
+// queue, this file keeps plain records behind them, and also later due records if the clock goes
+// back. See "Ordered topics" in replication/DESIGN.md.
 
 // orderCheck is what a batch with plain records has learned about the due records before it.
 type orderCheck struct {
@@ -64,4 +69,34 @@ func (p *Partition) holdPlain(b batch.Batch, st *appendState) error {
 	st.order.holdsPlain, st.kind, st.txnStaged = true, progress.Staging, b.IsTransactional()
 	st.mixed, st.inlineDueNow = false, false
 	return p.reportStaging(b, st)
+}
+
+// timeInOrderLocked returns the append time of a staged batch. Due records are delivered by that
+// time, so in an ordered topic it does not fall below that of an undelivered one. A clock that is
+// too far behind for that would stop the topic.
+// A recovering schedule may not know the undelivered records yet.
+func (p *Partition) timeInOrderLocked(now clock.UnixMs) clock.UnixMs {
+	s := p.Schedule()
+	last := cmp.Or(p.mu.dueAt, s.LastDueNowAt())
+	if last <= now || last > now+timer.SetBackMax {
+		return now
+	}
+	isUndelivered := p.mu.dueEnd > p.mu.nowDone || s.HoldsDueNow()
+	if !isUndelivered || !p.isOrdered() {
+		return now
+	}
+	return last
+}
+
+// orderCommit applies timeInOrderLocked to a transaction's batch. It returns false if a recovering
+// schedule may have yet to read the earlier due records. The caller must not hold mu.
+func (p *Partition) orderCommit(c *staging.Commit) (isKnown bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.isOrdered() {
+		return true
+	}
+	isKnown = !p.IsRecovering()
+	c.Now, c.NowMax = p.timeInOrderLocked(c.Now), c.Now+timer.SetBackMax
+	return isKnown
 }

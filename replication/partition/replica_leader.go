@@ -153,7 +153,7 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.nowDone, p.mu.bounds.proposed = nowDone, committed
-	p.mu.dueEnd = p.endsLocked()[progress.Staging]
+	p.mu.dueEnd, p.mu.dueAt = p.endsLocked()[progress.Staging], 0
 	p.mu.dueIDs.Reset(nowDone, p.mu.dueEnd)
 	// A forced recovery may have lost the bounds, or kept some that are older than the log.
 	lost := p.lostTier()

@@ -88,10 +88,12 @@ func (p *Partition) releaseBatch(
 	defer p.siblings().begin()()
 	epoch := p.LeaderEpoch()
 	now, clockEpoch := p.node.Clock.Stamp()
-	r, unlock, err := p.prepareRelease(base, check, staging.Commit{
+	commit := staging.Commit{
 		Now: now, Released: released, ClockEpoch: clockEpoch, Postpone: p.node.Clock.Correction,
 		KeepsTimes: p.config.Load().InputRoutes != "",
-	})
+	}
+	isOrderKnown := p.orderCommit(&commit)
+	r, unlock, err := p.prepareRelease(base, check, commit)
 	if err != nil {
 		return err
 	}
@@ -117,6 +119,9 @@ func (p *Partition) releaseBatch(
 		adjust: func() (_ batch.Batch, err error) {
 			if !isNext() {
 				return nil, timer.ErrFenced
+			}
+			if !isOrderKnown && r.info.DueNow > 0 {
+				return nil, errRecovering
 			}
 			r.batch, err = p.keepDueLocked(r.batch, &r.info, r.state)
 			return r.batch, err

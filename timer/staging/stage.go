@@ -90,6 +90,7 @@ type Info struct {
 	HasDue              bool   // a staged or txn-staged record was due when it was accepted
 	Untrusted           int    // records staged under an untrusted clock
 	Plain               int    // records that go directly to the partition log
+	DueNowAt            UnixMs // latest append time of the DueNow records
 	MaxDue              UnixMs // latest due time
 	MinDue              UnixMs // earliest due time of a record to deliver; only Stage sets it
 	// IDHashes holds the hashes of the schedule IDs that the records use or cancel. Pass it to
@@ -224,7 +225,7 @@ func partFrame(src batch.Batch, info *Info, isTxn bool) frame {
 
 // countDueNow counts the latest record, which is staged and due now.
 func (i *Info) countDueNow(d *Decision, p *Plan) {
-	i.DueNow++
+	i.DueNow, i.DueNowAt = i.DueNow+1, max(i.DueNowAt, d.Appended)
 	if d.isDueWithID() {
 		i.DueIDs = append(i.DueIDs, i.IDHashes[len(i.IDHashes)-1])
 	}

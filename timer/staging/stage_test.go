@@ -63,7 +63,7 @@ func TestStageKeepsWhatTheProducerSentInEveryCodec(t *testing.T) {
 			if !bytes.Equal(before, src) {
 				t.Fatal("Stage changed the source")
 			}
-			want := Info{Count: 4, DueNow: 2, HasDue: true, MinDue: testNow - 1, MaxDue: testNow + 90_000}
+			want := Info{Count: 4, DueNow: 2, DueNowAt: testNow, HasDue: true, MinDue: testNow - 1, MaxDue: testNow + 90_000}
 			if !reflect.DeepEqual(info, want) {
 				t.Fatalf("info = %+v, want %+v", info, want)
 			}

@@ -67,6 +67,9 @@ type Commit struct {
 	// KeepsTimes is set in a topic that waits for a relay. A record then keeps a due time that has
 	// passed, and a series that has ended since its acceptance gets its late run.
 	KeepsTimes bool
+	// NowMax bounds how far Now is raised to the append time of a record that was due at once. If the
+	// clock has gone back since, such a record would otherwise fall behind the later ones.
+	NowMax UnixMs
 
 	series series
 }
@@ -95,6 +98,9 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 		rec = withoutDecision(rec, &d)
 		info.Recurs = info.Recurs || e.Flags.Has(entry.Recurs)
 		info.HasDue = info.HasDue || d.wasDue()
+		if d.wasDue() && d.Appended <= c.NowMax {
+			c.Now = max(c.Now, d.Appended)
+		}
 		rec.OffsetDelta = int32(info.Count)
 		if err := info.release(&rec, &d, &c); err != nil {
 			return nil, info, err
