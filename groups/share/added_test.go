@@ -55,9 +55,11 @@ func TestAResetCountsTheJobsThatItSkips(t *testing.T) {
 	state := NewState(10, Span{First: 2, Last: 4, Phase: Released, Count: 1})
 	s.exchange(Exchange{Changes: []Change{{FencingToken: s.token, Serial: 1, State: state, Totals: &Totals{Accepted: 7}}}})
 	for _, start := range []batch.Offset{15, 0} {
-		w, _ := s.Reset(Partition{}, start, 3, entry.Position{}, s.moment(), s.newToken)
+		at := s.moment()
+		at.NowMs = 1e12 // The drop has the time of day, not the running time.
+		w, _ := s.Reset(Partition{}, start, 3, entry.Position{}, at, s.newToken)
 		s.store([]Write{w})
-		want := Totals{Accepted: 7, Dropped: 3 + 5, LastDrop: Drop{7, 14, DropReset}}
+		want := Totals{Accepted: 7, Dropped: 3 + 5, LastDrop: Drop{1e12, 14, DropReset}}
 		if got := replayed(t, s.log).Progress(s.topics)[0].Totals; got != want {
 			t.Errorf("after a reset to %d the totals are %+v, want %+v", start, got, want)
 		}

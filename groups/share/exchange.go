@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/flow"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -179,7 +178,7 @@ func (g *Group) grant(c Claim, grant *Grant, at consumer.Moment) Write {
 		leaderEpoch: c.LeaderEpoch, baseline: grant.Baseline,
 		claim: c.Number, account: g.accountOf(c.Partition, at.Topics),
 	}
-	next.AddDropped(s.Len()-next.Len(), Drop{clock.ToMs(at.Now), s.Next - 1, DropTruncation})
+	next.AddDropped(s.Len()-next.Len(), Drop{at.NowMs, s.Next - 1, DropTruncation})
 	grant.Totals = new(next.Totals)
 	if s.isLarge() && next.isLarge() {
 		return g.beginWrite(c.Partition, &next, g.sweepRecord(c.Partition, &next, State{Next: next.Next}))
@@ -288,7 +287,7 @@ func (g *Group) Reset(
 	}
 	if s := g.partition(p); s.exists || g.isAdded(p) {
 		dropped = s.With(next.State).Len() + int64(max(start-s.Next, 0))
-		next.AddDropped(dropped, Drop{clock.ToMs(at.Now), start - 1, DropReset})
+		next.AddDropped(dropped, Drop{at.NowMs, start - 1, DropReset})
 	}
 	return g.snapshot(p, next), dropped
 }
