@@ -83,12 +83,18 @@ func TestDeadLetterKeepsNothingInAnOrdinaryTopic(t *testing.T) {
 	t.Parallel()
 	q := newWatchedQueue(t, 1)
 	q.configure("errors.deadletterqueue.copy.record.enable=false")
-	q.put("65")
-	q.work(exitWithValue, "65")
-	q.awaitDeadLetters(1)
+	q.put("65", "065")
+	q.work(exitWithValue, "065", "65")
+	q.awaitDeadLetters(2)
 	q.must("topic", "alter", q.topic, "--config", "retention.ms=1")
-	q.awaitLogStarts(1, 0, 0)
+	q.awaitLogStarts(1, 1, 0)
+	q.want("only pointed to its record, which was deleted", q.redrive("--topic", q.topic, "--partition", "1")...)
+	q.awaitRow("0 1 1 0 0 0 0 0 0 0 1 0 0")
+	q.awaitRow("1 1 1 0 0 0 0 0 0 0 0 1 0")
 	q.want(`"sent":0,"others":0,"lost":1,"left":0`, q.redrive("-o", "json")...)
+	q.awaitRow("0 1 1 0 0 0 0 0 0 0 0 1 0")
+	q.metric(`dropped_records_total{group=%q,reason="retention"}`, 2)
+	q.awaitDoctor(true, "share_dropped_jobs")
 }
 
 // The dead letters are larger than what one request may read, and compress well.

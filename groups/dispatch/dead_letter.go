@@ -273,14 +273,15 @@ func (w *letterBuilder) add(j deadletter.Job, omitted string) {
 	w.dead = w.dead[1:]
 }
 
-// CountExpired counts dead jobs whose dead letters have expired as dropped.
-func (d *Dispatcher) CountExpired(
+// CountDeadAsDropped counts dead jobs that can no longer be redriven as dropped.
+func (d *Dispatcher) CountDeadAsDropped(
 	ctx context.Context, groupID string, p share.Partition, offsets []batch.Offset,
+	why share.DropReason,
 ) error {
 	isCounted := false // The command may be repeated after the count was stored.
 	return d.command(ctx, groupID, p, func(_ *group, q *queue) error {
 		if !isCounted {
-			q.ledger.CountExpired(offsets)
+			q.ledger.CountDeadAsDropped(offsets, why, d.now())
 		}
 		isCounted = true
 		return nil

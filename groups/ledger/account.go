@@ -222,17 +222,17 @@ func (l *Ledger) Archive(dead []Dead, haveLetters bool, topic string, at Moment)
 	}
 }
 
-// CountExpired counts jobs whose dead letters have expired as dropped, instead of dead-lettered.
-func (l *Ledger) CountExpired(offsets []batch.Offset) {
+// CountDeadAsDropped counts dead jobs that can no longer be redriven as dropped.
+func (l *Ledger) CountDeadAsDropped(offsets []batch.Offset, why share.DropReason, at Moment) {
 	if invariant.Enabled {
 		defer l.checkInvariants()
 	}
 	// A dead letter may be forged, or older than the group.
 	for _, offset := range offsets[:min(int64(len(offsets)), l.totals.DeadLettered)] {
 		l.totals.DeadLettered--
-		l.totals.AddDropped(1, share.Drop{Reason: share.DropExpired})
-		l.counts.Dropped[share.DropExpired]++
-		l.openReport().Dropped[share.DropExpired].add(offset, offset)
+		l.totals.AddDropped(1, share.Drop{At: at.Now, Offset: offset, Reason: why})
+		l.counts.Dropped[why]++
+		l.openReport().Dropped[why].add(offset, offset)
 		l.isDirty = true
 	}
 }

@@ -191,6 +191,7 @@ func (r *redriveRun) read(
 	p *letterPartition, from, end batch.Offset,
 ) (s *redriveStep, next batch.Offset, err error) {
 	s = &redriveStep{redriveRun: r, p: p, runFirst: from}
+	s.lostJobs = map[share.Partition][]batch.Offset{}
 	visited := from // the end of the last visit
 	next, err = r.scan(p, from, end, readBytesMax, func(l *letter) bool {
 		if r.o.Limit == 0 || s.bytes >= redriveBufferBytes {
@@ -226,6 +227,7 @@ func (r *redriveRun) step(p *letterPartition, from, end batch.Offset) (batch.Off
 	if err != nil {
 		return from, err
 	}
+	r.countDropped(s.lostJobs, r.targets.hasState, true)
 	r.Sent, r.Others, r.Lost = r.Sent+s.sent, r.Others+s.others, r.Lost+s.lost
 	r.hasAdvanced = r.hasAdvanced || len(s.runs) > 0
 	return next, s.stop
@@ -237,6 +239,7 @@ type redriveStep struct {
 	p                  *letterPartition
 	records            []redriveRecord
 	sent, others, lost int64
+	lostJobs           map[share.Partition][]batch.Offset
 	bytes              int
 	stop               error // why the dead letter that ended the step cannot be redriven
 
@@ -296,7 +299,8 @@ func (s *redriveStep) add(l *letter) error {
 	case s.o.DryRun:
 		s.Matched++
 	case content == nil:
-		s.lost++
+		source := queues.KeyOf(topic, l.Partition)
+		s.lost, s.lostJobs[source] = s.lost+1, append(s.lostJobs[source], l.Offset)
 		s.n.o.Logger.Info("cannot redrive a dead letter: its original record no longer exists",
 			zap.String("group", s.group), zap.String("topic", l.Topic),
 			zap.Int32("partition", l.Partition), zap.Int64("offset", int64(l.Offset)))

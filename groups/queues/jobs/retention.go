@@ -242,22 +242,29 @@ func (g *letterGuard) expire(below batch.Offset) error {
 			return err
 		}
 		owner.done = p.Done // A redrive may run during a long scan.
-		for _, key := range slices.SortedFunc(maps.Keys(owner.expiring), share.Partition.Compare) {
-			q := expireRequest{key, owner.expiring[key]}
-			if !owner.hasState[key] || !g.n.o.Replicas.Image().Supports(metadata.FeatureDeadJobs) {
-				g.logUncounted(&q, nil)
-			} else if _, err := expireCall.At(g.ctx, g.n.Node, g.n.LeaderOf(key), group, &q); err != nil {
-				g.logUncounted(&q, err)
-			}
-		}
+		g.countDropped(owner.expiring, owner.hasState, false)
 		owner.expiring = nil
 	}
 	return nil
 }
 
-func (g *letterGuard) logUncounted(q *expireRequest, cause error) {
-	g.n.o.Logger.Info("dead jobs have expired, and their partition has not counted them",
-		zap.String("group", g.group), zap.String("dead_letter_topic", g.topic),
+// countDropped has the partitions count dead jobs as dropped, after those were marked as done.
+func (d *deadLetters) countDropped(
+	jobs map[share.Partition][]batch.Offset, hasState map[share.Partition]bool, isLost bool,
+) {
+	for _, key := range slices.SortedFunc(maps.Keys(jobs), share.Partition.Compare) {
+		q := expireRequest{key, jobs[key], isLost}
+		if !hasState[key] || !d.n.o.Replicas.Image().Supports(metadata.FeatureDeadJobs) {
+			d.logUncounted(&q, nil)
+		} else if _, err := expireCall.At(d.ctx, d.n.Node, d.n.LeaderOf(key), d.group, &q); err != nil {
+			d.logUncounted(&q, err)
+		}
+	}
+}
+
+func (d *deadLetters) logUncounted(q *expireRequest, cause error) {
+	d.n.o.Logger.Info("dead jobs have expired, and their partition has not counted them",
+		zap.String("group", d.group), zap.String("dead_letter_topic", d.topic),
 		zap.Int("records", len(q.Offsets)), zap.Error(cause))
 }
 
@@ -267,10 +274,17 @@ var expireCall = queues.Call[expireRequest, struct{}]{Name: "expire dead jobs"}
 type expireRequest struct {
 	Partition share.Partition `json:"Partition"`
 	Offsets   []batch.Offset  `json:"Offsets"`
+	// IsLost means instead that the records were deleted to which the dead letters point.
+	IsLost bool `json:"IsLost,omitempty"`
 }
 
 func (n *Service) handleExpire(
 	ctx context.Context, group string, q *expireRequest,
 ) (struct{}, error) {
-	return struct{}{}, queues.LeaderError(n.CountExpired(ctx, group, q.Partition, q.Offsets))
+	why := share.DropExpired
+	if q.IsLost {
+		why = share.DropRetention
+	}
+	err := n.CountDeadAsDropped(ctx, group, q.Partition, q.Offsets, why)
+	return struct{}{}, queues.LeaderError(err)
 }

@@ -171,6 +171,10 @@ func (r *redrive) remarks() (text string) {
 	if r.sum.Unreachable > 0 {
 		text = "\nnot sent: " + output.CountOf(r.sum.Unreachable, "job")
 	}
+	if r.sum.Lost > 0 {
+		text += output.NoteLine("A lost job counts as dropped: its dead letter only pointed to its " +
+			"record, which was deleted from its topic.")
+	}
 	return text + output.NoteLine(r.sum.Note) + output.NoteLine(r.sum.Warning)
 }
 
