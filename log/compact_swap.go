@@ -194,7 +194,7 @@ func (s swapName) replaces(file string) bool {
 // caller holds l.swapping.
 func (l *Log) install(w *cleanedSegment, run segmentRun) {
 	s := newSegment(l.o.FS, l.dir, run.base)
-	s.gapsBelow.Store(int64(run.end))
+	s.gapsBelow.Store(int64(min(run.end, l.GapsBelow())))
 	s.size.Store(w.pos)
 	s.end.Store(int64(run.end))
 	s.maxTime.Store(w.seg.maxTime.Load())

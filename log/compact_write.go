@@ -27,7 +27,7 @@ func (c *compactor) compactRun(run segmentRun) error {
 		return err
 	}
 	err = c.fill(w, run)
-	if err == nil && len(run.segments) == 1 && c.res.Counts.Changed == changed {
+	if err == nil && len(run.segments) == 1 && run.from.pos == 0 && c.res.Counts.Changed == changed {
 		c.l.closeUnused(run.segments[0], 1)
 		return w.discard() // nothing was removed or merged
 	}
@@ -50,10 +50,14 @@ func (c *compactor) compactRun(run segmentRun) error {
 
 // fill passes all batches of the run through the filter into w.
 func (c *compactor) fill(w *cleanedSegment, run segmentRun) error {
-	for _, s := range run.segments {
-		sc := &scanner{seg: s, size: s.size.Load(), buf: c.readBuf}
+	for i, s := range run.segments {
+		from := boundary{offset: s.base}
+		if i == 0 && run.from.pos > 0 {
+			from = run.from
+		}
+		sc := &scanner{seg: s, pos: from.pos, size: s.size.Load(), buf: c.readBuf}
 		// Stop at the end offset, not at the end of the file. Older releases could leave trailing zeros.
-		for next, end := s.base, Offset(s.end.Load()); next < end; {
+		for next, end := from.offset, Offset(s.end.Load()); next < end; {
 			at := sc.pos
 			b, err := sc.next()
 			if err == nil {

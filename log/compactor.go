@@ -138,6 +138,8 @@ type segmentRun struct {
 	segments []*segment
 	base     Offset
 	end      Offset
+	// from, unless its position is 0, is where the first segment's batches begin to be retained.
+	from boundary
 }
 
 // planRuns divides the chosen segments that start below offset to into runs that fit the segment

@@ -102,7 +102,7 @@ func (t *storedSegment) fit(at boundary, fetched []byte) (patch []byte, next Off
 // corrupt local batch. Replicas compact independently, so if either side is compacted, the local
 // bytes must resemble b.
 func (t *storedSegment) hasContentOf(b batch.Batch, local []byte) bool {
-	if !t.mayHaveGaps() && b.Count() == int(b.LastOffsetDelta())+1 {
+	if int64(b.BaseOffset()) >= t.gapsBelow.Load() && b.Count() == int(b.LastOffsetDelta())+1 {
 		return true
 	}
 	return local != nil && looksLike(b, local)

@@ -232,7 +232,7 @@ func (p *replay) isApplied(e journal.Entry) bool {
 	}
 	first, last := p.r.segments[0], p.r.segments[len(p.r.segments)-1]
 	base, gapsBelow := Offset(e.Segment), p.r.l.swapping.state.gapsBelow
-	return base < first.base || base < last.base && Offset(e.First) < gapsBelow ||
+	return base < first.base || base < min(last.base, gapsBelow) ||
 		p.entries < len(p.minFirst) && p.minFirst[p.entries] < Offset(e.End)
 }
 

@@ -91,5 +91,10 @@ func (m *Manager) CleanupProblem() error {
 	if problem := m.eraser.problem.Load(); problem != nil && *problem != nil {
 		return *problem
 	}
+	for _, p := range m.partitions() {
+		if problem := p.ErasureProblem(); problem != nil {
+			return problem
+		}
+	}
 	return m.sharing.Problem()
 }

@@ -112,11 +112,12 @@ func (m *Manager) CollectShared() (copied int64, err error) {
 // CompactAll compacts every eligible partition. It requires Options.Manual.
 func (m *Manager) CompactAll() { m.cleaner.CompactAll() }
 
-// CleanStaging cleans each staging log that has enough finished records. It requires
-// Options.Manual.
+// CleanStaging cleans each staging log that has enough finished records, and erases deleted
+// records where that is due. It requires Options.Manual.
 func (m *Manager) CleanStaging() {
 	m.cleaner.CheckDisk()
 	m.cleaner.CleanStaging()
+	m.cleaner.EraseDeleted()
 }
 
 // SweepIDs removes expired message IDs in each partition whose sweep is due. It requires

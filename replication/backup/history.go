@@ -90,7 +90,7 @@ func checkNotBehind(taken *cut.Cut, now milestones, earlier []*Manifest) error {
 // fixedChunks returns the chunks of an earlier copy whose batches the server must have unchanged.
 // There are none in a compacted log, whose batches are rewritten.
 func fixedChunks(then Log, now cut.Log) []Chunk {
-	if then.GapsBelow > 0 || now.GapsBelow > 0 {
+	if then.GapsBelow > then.Start || now.GapsBelow > now.Start {
 		return nil
 	}
 	return then.Chunks

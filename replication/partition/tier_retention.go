@@ -97,14 +97,14 @@ func (p *Partition) expiredBelowLocked(
 
 // prefixSize caches the size of the partition log below an offset, which takes a read to find.
 type prefixSize struct {
-	start, end, gapsBelow batch.Offset
-	bytes                 int64
+	start, end      batch.Offset
+	rewrites, bytes int64
 }
 
 // bytesFromLocked returns the size of the local batches from an offset on. A concurrent append can
 // make it too low. The caller holds work.
 func (p *Partition) bytesFromLocked(from batch.Offset) (int64, error) {
-	want := prefixSize{p.log.Start(), max(from, p.log.Start()), p.log.GapsBelow(), p.uploaded.bytes}
+	want := prefixSize{p.log.Start(), max(from, p.log.Start()), p.log.Rewrites(), p.uploaded.bytes}
 	if want.end >= p.log.End() {
 		return 0, nil
 	}

@@ -25,9 +25,9 @@ type CleanerOptions struct {
 	MapBytes, BytesPerSecond int64 // the limits of a compaction
 }
 
-// Cleaner removes expired message IDs, removes finished records from staging logs, and compacts
-// partition logs, the dirtiest first. Like Kafka's LogCleaner with one thread, it works on one
-// partition at a time.
+// Cleaner removes expired message IDs, removes finished records from staging logs, erases deleted
+// records, and compacts partition logs, the dirtiest first. Like Kafka's LogCleaner with one
+// thread, it works on one partition at a time.
 type Cleaner struct {
 	o        CleanerOptions
 	throttle *Throttler
@@ -63,6 +63,7 @@ func (c *Cleaner) run() {
 		if c.o.KnowsConfigs() {
 			c.SweepIDs()
 			c.CleanStaging()
+			c.EraseDeleted()
 			c.CompactAll()
 		}
 	}
@@ -101,6 +102,15 @@ func (c *Cleaner) CleanStaging() {
 	for _, p := range c.o.Partitions() {
 		if err := p.CleanStaging(c.throttle.Wait, c.tasks.Done()); err != nil {
 			p.JobFailed("cleaning of the staging log", err)
+		}
+	}
+}
+
+// EraseDeleted rewrites the first segments that have deleted records.
+func (c *Cleaner) EraseDeleted() {
+	for _, p := range c.o.Partitions() {
+		if err := p.EraseDeleted(c.throttle.Wait, c.tasks.Done()); err != nil {
+			p.JobFailed("erasure of deleted records", err)
 		}
 	}
 }
