@@ -6,7 +6,7 @@ import (
 
 // pollBytes is the number of bytes written between checks of the backlog. A check acquires the
 // database's lock.
-const pollBytes = memTableBytesDefault / 4
+const pollBytes = MemTableBytesMin / 2
 
 // backlog detects when too many L0 sublevels are waiting for compaction. With hundreds of millions
 // of entries a compaction takes ten seconds, and at sublevelsMax Pebble stalls all writes,

@@ -72,11 +72,12 @@ func BudgetsFor(l MemoryLimits, set MemorySettings) Budgets {
 	b.Index.EnsureDefaults()
 	for _, n := range []*int{
 		&b.Schedules.Entries, &b.Schedules.AheadBytes, &b.Schedules.SortBytes, &b.Schedules.JobIDBytes,
-		&b.Index.MemTableBytes, &b.Index.RecentIDBytes,
+		&b.Index.RecentIDBytes,
 	} {
 		*n = int(part(int64(*n)))
 	}
-	b.Index.MemTableBytes = max(b.Index.MemTableBytes, index.MemTableBytesMin)
+	// Large memtables only save compactions, and the index takes six of them, so they shrink first.
+	b.Index.MemTableBytes = max(int(part(part(int64(b.Index.MemTableBytes)))), index.MemTableBytesMin)
 	b.checkSettings(set)
 	return b
 }

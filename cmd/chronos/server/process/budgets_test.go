@@ -18,7 +18,7 @@ func TestBudgetsFollowTheLimit(t *testing.T) {
 	// In MiB: requests, responses, dirty, recent, consumers, compaction, loaded records, sorts, job IDs,
 	// memtable and recent IDs. The last is the windows' entries, in units of 1,024.
 	type sizes [12]int64
-	full := sizes{208, 256, 64, 16, 64, 128, 32, 32, 64, 8, 24, 256}
+	full := sizes{208, 256, 64, 16, 64, 128, 32, 32, 64, 16, 24, 256}
 	half := sizes{104, 128, 32, 8, 32, 64, 16, 16, 32, 4, 12, 128}
 	quarter := sizes{52, 64, 16, 4, 16, 32, 8, 8, 16, 4, 6, 64}
 	least := sizes{26, 32, 8, 2, 8, 16, 4, 4, 8, 4, 3, 32}
