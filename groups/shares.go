@@ -228,13 +228,14 @@ func (g *group) sharesLoaded(fx *effects) {
 	if g.shares == nil {
 		return
 	}
-	g.shares.Loaded(fx.Now, g.env.o.ShareOf(g.id))
+	o := g.env.o.ShareOf(g.id)
+	g.shares.Loaded(fx.Now, o)
 	if g.shares.IsRemovable() {
 		g.shares = nil
 		return
 	}
 	g.protocolType = shareType
-	g.shares.ResumeRate(g.env.moment(fx))
+	g.shares.ResumeRate(g.env.moment(fx), o)
 	g.forgetDeletedShares(fx)
 	g.storeShares(fx, g.shares.Migrate(g.env.o.Topics()), func(*effects, error) {})
 	g.env.addShareGroup()

@@ -33,12 +33,14 @@ func (b *startBound) cover(start clock.UnixMs) {
 }
 
 // ResumeRate starts the rate limit of a loaded group, with a bucket that was empty at the bound.
-func (g *Group) ResumeRate(at consumer.Moment) {
+// A group that cannot store a bound keeps its one token. Otherwise it would start no job for as
+// long as its coordinator changes more often than the rate allows one.
+func (g *Group) ResumeRate(at consumer.Moment, o Options) {
 	b, latest := &g.startBound, at.NowMs+aheadMs
 	switch {
 	case b.durable > 0:
 		b.current = min(b.durable, latest) // A clock that was far ahead must not stop the group.
-	case g.hasHadJobs():
+	case o.StoresStartBound && g.hasHadJobs():
 		b.current = latest // A coordinator below feature level 7 may just have started a job.
 	default:
 		return

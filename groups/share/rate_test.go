@@ -27,7 +27,7 @@ func (r *ratedGroup) at() consumer.Moment {
 
 func (r *ratedGroup) restart(t *testing.T) {
 	r.Group, r.loadedAt = replayed(t, compacted(r.log, len(r.log))), r.now
-	r.ResumeRate(r.at())
+	r.ResumeRate(r.at(), Options{StoresStartBound: !r.isAtLevel6})
 }
 
 // start reports whether the coordinator lets a job start.
@@ -56,12 +56,12 @@ func TestARateHoldsThroughRestarts(t *testing.T) {
 		steps         []step
 	}{
 		"a new queue":      {0, []step{{0, true, true}, {0, true, false}}},
-		"a new one at 6":   {2, []step{{0, true, true}, {0, true, false}}},
+		"a new one at 6":   {2, []step{{0, true, true}, {0, false, false}}},
 		"many restarts":    {0, []step{{0, false, true}, {30 * m, true, false}, {59 * m, true, false}, {61 * m, true, true}}},
 		"an idle queue":    {0, []step{{0, false, true}, {600 * m, true, true}, {600 * m, true, false}}},
 		"a skewed clock":   {0, []step{{0, false, true}, {60*m + s/2, true, false}, {60*m + 3*s, false, true}}},
 		"a clock set back": {0, []step{{600 * m, false, true}, {0, true, false}, {61 * m, true, true}}},
-		"level 6":          {3, []step{{0, false, true}, {30 * m, true, false}, {91 * m, false, true}}},
+		"level 6":          {4, []step{{0, false, true}, {40 * m, true, true}, {80 * m, true, true}, {90 * m, false, false}}},
 		"an upgrade":       {1, []step{{0, false, true}, {m, true, false}, {50 * m, true, false}, {62 * m, true, true}}},
 	} {
 		r := &ratedGroup{fixture: newFixture(), rate: 1.0 / 3600}
