@@ -219,3 +219,24 @@ func TestOnlyAnUndeliveredRecordMakesAnOrderedTopicWaitForTheClock(t *testing.T)
 	n.appendAcked(n.lines(noProducer, "4 schedule-id=e"))
 	n.wantValues("1", "2", "3", "4")
 }
+
+func TestAnOrderedTopicKeepsTheDueTimesOfLaterRecordsWhenTheClockGoesBack(t *testing.T) {
+	for _, isInTxn := range []bool{false, true} {
+		n := startNode(t).orderTopics()
+		n.setPaused(true)
+		n.appendAcked(n.lines(noProducer, "1 schedule-id=a"))
+		n.setClockBack(30 * time.Second)
+		lines := []string{"2 schedule-id=b", "delayed schedule-delay=1000"}
+		if isInTxn {
+			n.sendLinesInTxn(0, lines...)
+			n.commitIn(0)
+		} else {
+			n.appendAcked(n.lines(noProducer, lines...))
+		}
+		n.setPaused(false)
+		n.advance(time.Second)
+		n.wantCommitted("delayed")
+		n.advance(29 * time.Second)
+		n.wantCommitted("delayed", "1", "2")
+	}
+}

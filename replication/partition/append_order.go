@@ -71,7 +71,7 @@ func (p *Partition) holdPlain(b batch.Batch, st *appendState) error {
 	return p.reportStaging(b, st)
 }
 
-// timeInOrderLocked returns the append time of a staged batch. Due records are delivered by that
+// timeInOrderLocked returns the append time of a due-now record. Those are delivered by that
 // time, so in an ordered topic it does not fall below that of an undelivered one. A clock that is
 // too far behind for that would stop the topic.
 // A recovering schedule may not know the undelivered records yet.
@@ -97,6 +97,6 @@ func (p *Partition) orderCommit(c *staging.Commit) (isKnown bool) {
 		return true
 	}
 	isKnown = !p.IsRecovering()
-	c.Now, c.NowMax = p.timeInOrderLocked(c.Now), c.Now+timer.SetBackMax
+	c.DueFrom, c.DueFromMax = p.timeInOrderLocked(c.Now), c.Now+timer.SetBackMax
 	return isKnown
 }

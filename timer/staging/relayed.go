@@ -29,10 +29,14 @@ func (r *Relayed) acceptedAt(timestamp, now UnixMs) UnixMs {
 
 // decide says what becomes of a record. A relayed one is judged at the time of its acceptance.
 func (p *Plan) decide(rec *batch.Record, src batch.Batch, info *Info) (Decision, error) {
-	if p.Relayed == nil {
-		return decide(rec, src, p, info)
+	if p.Relayed != nil {
+		return p.decideRelayed(rec, src, info)
 	}
-	return p.decideRelayed(rec, src, info)
+	d, err := decide(rec, src, p, info)
+	if d.Flags&FlagDueNow != 0 {
+		d.Appended = max(d.Appended, p.DueFrom)
+	}
+	return d, err
 }
 
 func (p *Plan) decideRelayed(rec *batch.Record, src batch.Batch, info *Info) (Decision, error) {

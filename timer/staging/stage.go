@@ -21,6 +21,9 @@ type Plan struct {
 	Now          UnixMs        // the leader's append time
 	MaxDelay     time.Duration // the topic's limit on due minus Now; 0 means no limit
 	InflateLimit int           // maximum decompressed size of the records
+	// DueFrom replaces Now as the append time of the records that are due at Now, if it is later.
+	// Relayed records get it only from their Commit.
+	DueFrom UnixMs
 	// LogAppendTime sets the timestamp of records without control headers to Now, for
 	// message.timestamp.type=LogAppendTime. Scheduled records always get their delivery time.
 	LogAppendTime bool

@@ -67,9 +67,10 @@ type Commit struct {
 	// KeepsTimes is set in a topic that waits for a relay. A record then keeps a due time that has
 	// passed, and a series that has ended since its acceptance gets its late run.
 	KeepsTimes bool
-	// NowMax bounds how far Now is raised to the append time of a record that was due at once. If the
-	// clock has gone back since, such a record would otherwise fall behind the later ones.
-	NowMax UnixMs
+	// DueFrom is as in Plan. It rises to the append time of each record that was due at once, up to
+	// DueFromMax. If the clock has gone back since, such a record would otherwise fall behind the
+	// later ones.
+	DueFrom, DueFromMax UnixMs
 
 	series series
 }
@@ -98,9 +99,6 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 		rec = withoutDecision(rec, &d)
 		info.Recurs = info.Recurs || e.Flags.Has(entry.Recurs)
 		info.HasDue = info.HasDue || d.wasDue()
-		if d.wasDue() && d.Appended <= c.NowMax {
-			c.Now = max(c.Now, d.Appended)
-		}
 		rec.OffsetDelta = int32(info.Count)
 		if err := info.release(&rec, &d, &c); err != nil {
 			return nil, info, err
@@ -113,6 +111,17 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 	return f.seal(dst[start:]), info, nil
 }
 
+// appendTime returns the new append time of the next record.
+func (c *Commit) appendTime(d *Decision) UnixMs {
+	if !d.wasDue() {
+		return c.Now
+	}
+	if d.Appended <= c.DueFromMax {
+		c.DueFrom = max(c.DueFrom, d.Appended)
+	}
+	return max(c.Now, c.DueFrom)
+}
+
 // release updates a record's decision for the commit and counts the record in i.
 func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 	options, err := d.Options()
@@ -120,7 +129,8 @@ func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 		return err
 	}
 	d.owner = options.Owner.Copy(Owner{}) // The options may be encoded again.
-	isDueNow := d.Due <= min(d.Appended, c.Now) && !options.Recur.recurs()
+	now := c.appendTime(d)
+	isDueNow := d.Due <= min(d.Appended, now) && !options.Recur.recurs()
 	if d.clockEpoch() != 0 && c.Postpone != nil {
 		all, _ := c.Postpone(d.clockEpoch(), d.Appended)
 		d.Due = d.Due.Add(roundToInterval(all, options.Recur.Every))
@@ -129,9 +139,9 @@ func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 	if c.KeepsTimes && d.Action == ActionDeliver {
 		c.series.acceptedAt = d.Appended
 	} else {
-		d.Due = max(d.Due, c.Now)
+		d.Due = max(d.Due, now)
 	}
-	d.Appended = c.Now
+	d.Appended = now
 	id, recurs := options.ID, options.Recur.recurs()
 	if options.Cancel != nil {
 		id = options.Cancel
