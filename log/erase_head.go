@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
+	"github.com/chronosdb/chronosdb/log/space"
 )
 
 // This file erases the head of a log: the batches of its first segment that lie entirely below the
@@ -48,8 +49,8 @@ func (l *Log) findHead(below Offset) (found *head, err error) {
 }
 
 // SealHead reports whether EraseHead has anything to erase, and then rolls the first segment if it
-// is active.
-func (l *Log) SealHead(below Offset) (hasHead bool, err error) {
+// is active. The error is space.ErrFull if the copy would take more than room bytes.
+func (l *Log) SealHead(below Offset, room int64) (hasHead bool, err error) {
 	c := newCompactor(l, nil)
 	h, err := l.findHead(below)
 	if c.isStale(err) {
@@ -58,6 +59,9 @@ func (l *Log) SealHead(below Offset) (hasHead bool, err error) {
 		return false, err
 	}
 	defer h.seg.release()
+	if h.seg.size.Load()-h.last.pos > room {
+		return true, space.ErrFull
+	}
 	if _, isSealed := h.seg.sealed(); !isSealed {
 		err = l.Roll()
 	}

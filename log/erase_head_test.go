@@ -31,7 +31,7 @@ func wantErased(t *testing.T, what string, l *Log, visible []byte) {
 	if !bytes.Equal(visibleBytes(t, l), visible) || l.Size() != int64(len(visible)+batch.HeaderBytes) {
 		t.Fatalf("%s: the log has %d bytes, or other batches than the %d visible bytes", what, l.Size(), len(visible))
 	}
-	if hasHead, err := l.SealHead(l.End()); hasHead || err != nil || l.GapsBelow() > l.Start() {
+	if hasHead, err := l.SealHead(l.End(), 0); hasHead || err != nil || l.GapsBelow() > l.Start() {
 		t.Fatalf("%s: head %v, gaps below %d, %v", what, hasHead, l.GapsBelow(), err)
 	}
 }
@@ -90,7 +90,7 @@ func TestAHoleBehindAnErasedHeadIsPatched(t *testing.T) {
 	batches := inEpochs(t, 1, 1, 1, 1, 1)
 	l := replicaOf(t, vfs.NewCrash(1), batches...)
 	mustAdvanceStart(t, l, 2)
-	if hasHead, err := l.SealHead(2); !hasHead || err != nil {
+	if hasHead, err := l.SealHead(2, l.Size()); !hasHead || err != nil {
 		t.Fatalf("head %v, %v", hasHead, err)
 	}
 	if res, err := l.EraseHead(2, nil); !res.Stale || err != nil {

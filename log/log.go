@@ -130,6 +130,9 @@ func (l *Log) Size() int64 { return l.set.Load().sizeBytes() }
 // Segments returns the number of segments; it is at least 1.
 func (l *Log) Segments() int { return len(l.set.Load().list) }
 
+// FirstSegment returns the base offset of the first segment.
+func (l *Log) FirstSegment() Offset { return l.set.Load().list[0].base }
+
 // SetTopicLimits sets the size and age at which a segment is rolled, from the next append on. A
 // value that is not positive leaves that limit unchanged. The size is capped at SegmentBytesMax.
 func (l *Log) SetTopicLimits(segmentBytes, segmentMs int64) {

@@ -1,9 +1,15 @@
 package replication
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/space"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -75,4 +81,85 @@ func TestDeletedRecordsLeaveEveryReplica(t *testing.T) {
 	c.transferTo(all[0])
 	c.leader.appendAcked(c.leader.batch(-1, -1, rec{value: "later"}))
 	c.leader.wantValues(customers[2], customers[3], customers[4], "later")
+}
+
+func (n *node) rewrites() int64 {
+	return partition.NewProbe(n.part()).Log(progress.PartitionLog).Rewrites()
+}
+
+// tendSoon lets the time pass after which the first erasure of a node is due.
+func (n *node) tendSoon() {
+	n.t.Helper()
+	n.tend()
+	n.advance(5 * time.Minute)
+	n.tend()
+}
+
+func TestAHeldNodeErasesSoonAfterItsStart(t *testing.T) {
+	n := startNode(t)
+	n.putCustomers()
+	n.deleteBelow(1, 1)
+	n.node.Clock.Hold(clock.ToMs(n.clock.Now()))
+	n.tendSoon()
+	n.wantOnDisk(customers, customers[1:]...)
+}
+
+// A follower's log starts inside a segment if its leader has rolled elsewhere.
+func TestASegmentThatIsSoonDeletedWholeIsNotRewritten(t *testing.T) {
+	n := startNode(t)
+	n.tendSoon()
+	l := partition.NewProbe(n.part()).Log(progress.PartitionLog)
+	for range 4 {
+		start := l.End() + 1
+		n.putCustomers()
+		n.noError(l.Roll())
+		n.deleteBelow(start, start)
+		for range 12 {
+			n.tend()
+			n.advance(time.Hour)
+		}
+	}
+	if got := n.rewrites(); got > 0 {
+		t.Errorf("the log was rewritten %d times", got)
+	}
+	n.tendFor(12 * time.Hour)
+	n.wantOnDisk(customers, customers[1:]...)
+}
+
+func TestAnErasureWaitsUntilItsCopyFits(t *testing.T) {
+	n, disk := startFull(t, func(n *node) {
+		n.putCustomers()
+		n.deleteBelow(1, 1)
+	})
+	leaveRoom := func(room int64) {
+		for range 20 { // The size of this disk, and so its limits, depend on its free space.
+			u := n.Disk()
+			disk.SetFree(u.Free - u.Room() + room)
+			n.KeepReserve()
+		}
+	}
+	leaveRoom(100)
+	n.tendSoon()
+	if u := n.Disk(); u.Level != space.Ample || n.rewrites() > 0 ||
+		!strings.Contains(fmt.Sprint(n.CleanupProblem()), "disk space") {
+		t.Fatalf("%d rewrites on the disk %+v, with the problem %v", n.rewrites(), u, n.CleanupProblem())
+	}
+	leaveRoom(1 << 30)
+	n.tendSoon()
+	n.wantOnDisk(customers, customers[1:]...)
+	n.noError(n.CleanupProblem())
+}
+
+func TestBelowLevel7TheJournalIsErasedBeforeARewrite(t *testing.T) {
+	for _, isAtLevel7 := range []bool{false, true} {
+		n := startNode(t)
+		n.node.Supports = func(metadata.Feature) bool { return isAtLevel7 }
+		n.putCustomers()
+		n.deleteBelow(1, 1)
+		n.tendSoon()
+		files := filesWith(n.fs, "/data/"+datadir.Journal, customers[4])
+		if n.rewrites() != 1 || len(files) > 0 != isAtLevel7 {
+			t.Errorf("level 7: %v; after %d rewrites, a kept record is in %q", isAtLevel7, n.rewrites(), files)
+		}
+	}
 }

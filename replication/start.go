@@ -150,6 +150,7 @@ func (m *Manager) open(ctx context.Context) (err error) {
 		Clock: m.o.Clock, FS: m.o.FS, DataDir: m.o.DataDir, Schedules: m.node.Schedules,
 		Partitions: m.partitions, KnowsConfigs: m.knowsConfigs, Interval: m.o.CompactionInterval,
 		MapBytes: m.o.CompactionMapBytes, BytesPerSecond: m.o.CompactionBytesPerSecond,
+		BeforeErasure: m.beforeErasingHeads,
 	})
 	m.incoming = m.newIntakeDisk()
 	if m.broker != nil {

@@ -43,6 +43,10 @@ var FeaturePartitionCounts = Feature{7, "telling later leaders of a topic's adde
 // FeatureStartBounds lets the record of a share group say when it last started a job under a rate.
 var FeatureStartBounds = Feature{7, "carrying a rate limit over to a new coordinator"}
 
+// FeatureErasedHeads lets the commit journal keep entries for a segment whose deleted batches are
+// erased. An older release that has lost the log's recovery state would replay them into it.
+var FeatureErasedHeads = Feature{7, "erasing deleted records before the commit journal"}
+
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }
 

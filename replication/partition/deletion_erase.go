@@ -3,6 +3,7 @@ package partition
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -19,37 +20,86 @@ const (
 	// eraseEvery limits the cost to one segment in that time, however often the log start moves. It
 	// leaves some retries before a day is over.
 	eraseEvery = 20 * time.Hour
-	// eraseSoon is the wait after a start, which has enough to do, and before a retry.
-	eraseSoon = time.Hour
+	// eraseSoon is the wait after a start, which has enough to do, and for disk space.
+	eraseSoon = 5 * time.Minute
+	// eraseRetry is the wait after an attempt that may have copied most of a segment.
+	eraseRetry = time.Hour
 )
 
-// erasure is the state of EraseDeleted. The log itself shows what is left, so nothing is stored.
+// erasure is the state of SealDeleted and EraseDeleted. The log itself shows what is left, so
+// nothing is stored. The times are on the scale of Clock.Elapsed.
 type erasure struct {
-	due     time.Duration // on the scale of Clock.Elapsed, or 0; guarded by compacting
 	problem atomic.Pointer[error]
+
+	// Partition.compacting guards the rest.
+	due    time.Duration // or 0 before the first check
+	first  batch.Offset  // the base of the first segment
+	seenAt time.Duration // when that was last checked
+	below  batch.Offset  // the log start for which it was sealed
 }
 
-// EraseDeleted removes the deleted batches of the first segment from the disk, if that is due.
-func (p *Partition) EraseDeleted(throttle Throttle, quit <-chan struct{}) error {
+// isDue gives each new first segment the time to be deleted whole, as it is in a busy log. None of
+// its records was deleted while another segment was the first.
+func (e *erasure) isDue(first batch.Offset, now time.Duration) bool {
+	switch {
+	case e.due == 0:
+		e.due = now + eraseSoon
+	case first != e.first:
+		e.due = e.seenAt + eraseEvery
+		e.problem.Store(nil)
+	}
+	e.first, e.seenAt = first, now
+	return now >= e.due
+}
+
+// SealDeleted ends the appends to a first segment whose deleted batches are due to be erased. It
+// reports whether EraseDeleted should follow.
+func (p *Partition) SealDeleted(quit <-chan struct{}) (isSealed bool, _ error) {
 	p.compacting.Lock()
 	defer p.endCompacting()
 	e, now := &p.erasure, p.node.Clock.Elapsed()
-	if e.due == 0 {
-		e.due = now + eraseSoon
+	if p.closed.Load() || !e.isDue(p.log.FirstSegment(), now) || p.inSnapshotTransfer() {
+		return false, nil
 	}
-	if now < e.due || p.closed.Load() || p.inSnapshotTransfer() || p.isHeld() {
+	// A tiered log can start above the visible records. Its copies of those are not deleted data.
+	e.due, e.below = now+eraseRetry, p.LogStart()
+	hasHead, err := p.sealHead(e.below, quit)
+	if err != nil || !hasHead {
+		return false, p.endErasure(err == nil, err)
+	}
+	return true, nil
+}
+
+// EraseDeleted removes the batches that SealDeleted has found from the disk. It needs no settlement
+// or producer snapshot, because the log's start has passed them only after those.
+func (p *Partition) EraseDeleted(throttle Throttle) error {
+	p.compacting.Lock()
+	defer p.endCompacting()
+	if p.closed.Load() || p.inSnapshotTransfer() {
 		return nil
 	}
-	if p.node.Reserve.Level() != space.Ample { // The copy needs space, and health asks for it.
-		return nil
+	// Other partitions have been rewritten since SealDeleted, so the room may be gone.
+	if _, err := p.log.SealHead(p.erasure.below, p.roomForCopy()); err != nil {
+		return p.endErasure(false, err)
 	}
-	e.due = now + eraseSoon
-	isDone, err := p.eraseHead(throttle, quit)
+	res, err := p.log.EraseHead(p.erasure.below, p.throttled(throttle))
+	return p.endErasure(err == nil && !res.Stale, err)
+}
+
+// endErasure records the outcome of an attempt, and returns the error that fails the job.
+func (p *Partition) endErasure(isDone bool, err error) error {
+	e := &p.erasure
 	if isDone {
-		e.due = now + eraseEvery
+		e.due = e.seenAt + eraseEvery
 	}
 	if err == nil || errors.Is(err, errCompactionEnded) {
 		e.problem.Store(nil)
+		return nil
+	}
+	if errors.Is(err, space.ErrFull) {
+		e.due = e.seenAt + eraseSoon
+		e.problem.Store(new(fmt.Errorf("partition %s lacks the disk space to rewrite its first segment",
+			p.Name())))
 		return nil
 	}
 	e.problem.Store(new(fmt.Errorf("partition %s cannot rewrite its first segment", p.Name())))
@@ -61,7 +111,7 @@ func (p *Partition) EraseDeleted(throttle Throttle, quit <-chan struct{}) error 
 	return err
 }
 
-// ErasureProblem returns an error if the last attempt of EraseDeleted has failed.
+// ErasureProblem returns an error if the last attempt to erase deleted records has failed.
 func (p *Partition) ErasureProblem() error {
 	if problem := p.erasure.problem.Load(); problem != nil {
 		return *problem
@@ -69,17 +119,12 @@ func (p *Partition) ErasureProblem() error {
 	return nil
 }
 
-// eraseHead needs no settlement or producer snapshot, because the log's start has passed the
-// batches only after those.
-func (p *Partition) eraseHead(throttle Throttle, quit <-chan struct{}) (isDone bool, _ error) {
-	// A tiered log can start above the visible records. Its copies of those are not deleted data.
-	below := p.LogStart()
-	hasHead, err := p.sealHead(below, quit)
-	if err != nil || !hasHead {
-		return err == nil, err
+// roomForCopy returns how much a rewrite may take without making the disk short of space.
+func (p *Partition) roomForCopy() int64 {
+	if p.node.Reserve == nil {
+		return math.MaxInt64
 	}
-	res, err := p.log.EraseHead(below, p.throttled(throttle))
-	return err == nil && !res.Stale, err
+	return p.node.Reserve.Usage().Room()
 }
 
 // sealHead moves the recovery point out of a first segment that has deleted batches.
@@ -89,7 +134,7 @@ func (p *Partition) sealHead(below batch.Offset, quit <-chan struct{}) (hasHead 
 	if p.closed.Load() {
 		return false, nil
 	}
-	if hasHead, err = p.log.SealHead(below); err != nil || !hasHead {
+	if hasHead, err = p.log.SealHead(below, p.roomForCopy()); err != nil || !hasHead {
 		return false, err
 	}
 	if err := p.checkpointLocked(quit); err != nil {
