@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
 // options holds the command-line flags, which register describes.
@@ -31,6 +33,7 @@ type options struct {
 	restoredMB            intList
 	relayedMB             intList
 	tieredMB              int
+	ids                   idShape
 
 	schedules struct {
 		pending        intList
@@ -78,6 +81,10 @@ func (o *options) register(f *flag.FlagSet) {
 		"limit the tail cache to 16 MiB, as the goals for the server's memory assume")
 	f.StringVar(&o.profile, "profile", "",
 		"profile one run of each row with perf, into this `file`, then file.2 and so on")
+
+	f.IntVar(&o.ids.bytes, "id-bytes", load.IDBytes,
+		"length of the schedule IDs in the rows that only accept records, such as bulk and pending")
+	f.IntVar(&o.ids.prefix, "id-prefix", 0, "length of the prefix that those IDs share")
 
 	o.reminders.register(f)
 	o.storage.register(f)
@@ -152,6 +159,9 @@ func (o *options) parse(args []string) error {
 		!o.reminders.isValid(), !o.storage.isValid(),
 		min(op.movedMB, op.regrouped, op.drained) < 1, o.seconds <= 0, min(s.length, s.spread) <= 0:
 		return errors.New("counts, sizes and durations must be greater than 0")
+	case !o.ids.isValid():
+		return fmt.Errorf("-id-bytes must be at most %d, and at least %d more than -id-prefix",
+			idBytesMax, idDistinctBytes)
 	case c.partitions < clusterPartitions:
 		return fmt.Errorf("-partitions must be at least %d, so that every broker is a leader",
 			clusterPartitions)

@@ -16,26 +16,26 @@ type pendingCase struct {
 	ids     bool // whether each record has a schedule ID
 }
 
-// spec describes n such records. Their IDs are numbered from last+1.
-func (c pendingCase) spec(n, last int) fillSpec {
+// pendingSpec describes n such records. Their IDs are numbered from last+1.
+func (b *bench) pendingSpec(c pendingCase, n, last int) fillSpec {
 	f := fillSpec{records: n, size: scheduleBytes, headers: dueAhead()}
 	if c.ids {
-		f.headers = scheduleIDs(last)
+		f.headers = b.ids.scheduleIDs(last)
 	}
 	return f
 }
 
 // fillPending writes pending records to a new topic and waits until the server has indexed them.
 func (b *bench) fillPending(ctx context.Context, t *target, c pendingCase) (string, error) {
-	topic, err := b.fillNew(ctx, t, c.spec(c.records, 0))
+	topic, err := b.fillNew(ctx, t, b.pendingSpec(c, c.records, 0))
 	if err == nil && t.kind == kindChronos {
 		err = b.awaitPending(ctx, t, c.records)
 	}
 	return topic, err
 }
 
-// runPending measures the memory and disk usage of an idle server with many pending records, and
-// its recovery from SIGKILL.
+// runPending measures the CPU time for many pending records, the memory and disk usage of the idle
+// server, and its recovery from SIGKILL.
 func (b *bench) runPending(ctx context.Context, t *target, c pendingCase) error {
 	began := time.Now()
 	topic, err := b.fillPending(ctx, t, c)
@@ -44,14 +44,16 @@ func (b *bench) runPending(ctx context.Context, t *target, c pendingCase) error 
 	}
 	b.recordTime("accepted and indexed in", time.Since(began))
 	idleErr := b.awaitIdle(ctx, t)
+	used, usedErr := t.procUsage() // The server is new, so this is the cost of the load.
+	b.recordCPU(used, float64(c.records))
 	disk, err := t.diskBytes()
 	b.recordSize(metricDisk, disk)
-	if err = errors.Join(idleErr, err, b.recordMemory(t, "")); err != nil {
+	if err = errors.Join(idleErr, usedErr, err, b.recordMemory(t, "")); err != nil {
 		return err
 	}
 
 	// A tenth more records keep the logs and the index busy at the time of the crash.
-	tail := c.spec(max(1, c.records/10), c.records)
+	tail := b.pendingSpec(c, max(1, c.records/10), c.records)
 	total := c.records + tail.records
 	if err := b.crashChronos(ctx, t, topic, tail); err != nil {
 		return err

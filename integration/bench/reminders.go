@@ -97,7 +97,7 @@ func (b *bench) scatteredRows() []row {
 
 // idRows compares records with each kind of ID with plain records, which run just before them.
 func (b *bench) idRows() (rows []row) {
-	const manyBrokers, manyPartitions = 12, 96
+	const manyPartitions = 96
 	widths := []int{clusterPartitions, manyPartitions}
 	kinds := []idKind{withoutIDs, withScheduleIDs, withMessageIDs}
 	add := func(name string, brokers int, run func(context.Context, *target, idCase) error) {
@@ -114,11 +114,6 @@ func (b *bench) idRows() (rows []row) {
 	add("one at a time, three brokers", clusterSize, b.runCallers)
 	add("bulk, one node", 0, b.runBulk)
 	add("bulk, three brokers", clusterSize, b.runBulk)
-	widths, kinds = []int{manyBrokers}, []idKind{withoutIDs, withScheduleIDs}
-	add("one at a time, three brokers", clusterSize, b.runCallers)
-	add("bulk, three brokers", clusterSize, b.runBulk)
-	add("one at a time, twelve brokers", manyBrokers, b.runCallers)
-	add("bulk, twelve brokers", manyBrokers, b.runBulk)
 	extra := time.Duration(b.reminders.bulkIDs) * timeoutPerPending
 	return append(rows, row{
 		name: "after a load of IDs, a delay of 50 ms", run: b.runDelayAfterLoad,

@@ -34,11 +34,11 @@ type idCase struct {
 	partitions int
 }
 
-// headers returns a generator of headers. Generators with different numbers share no ID.
-func (c idCase) headers(number int) func() headerList {
-	switch last := number << 32; c.kind {
+// idHeaders returns a generator of headers. Generators with different numbers share no ID.
+func (b *bench) idHeaders(kind idKind, number int) func() headerList {
+	switch last := number << 32; kind {
 	case withScheduleIDs:
-		return scheduleIDs(last)
+		return b.ids.scheduleIDs(last)
 	case withMessageIDs:
 		return messageIDs(last)
 	default:
@@ -58,8 +58,9 @@ func (b *bench) newIDTopic(ctx context.Context, t *target, c idCase) (string, er
 	} else if len(l.byNode) < len(t.brokers) {
 		return "", fmt.Errorf("only %d of %d brokers lead a partition", len(l.byNode), len(t.brokers))
 	}
-	return topic, b.fill(ctx, t, topic,
-		fillSpec{records: c.partitions, size: idValueBytes, headers: c.headers(0), evenly: true})
+	return topic, b.fill(ctx, t, topic, fillSpec{
+		records: c.partitions, size: idValueBytes, headers: b.idHeaders(c.kind, 0), evenly: true,
+	})
 }
 
 // checkIDTopic waits for the index, and checks that a topic from newIDTopic has gained exactly the
@@ -94,7 +95,7 @@ func (b *bench) runCallers(ctx context.Context, t *target, c idCase) error {
 	callers, calling := errgroup.WithContext(ctx)
 	values := b.contents(idValueBytes)
 	for caller := range callerCount {
-		cl, headers := clients[caller%callerClients], c.headers(1+caller)
+		cl, headers := clients[caller%callerClients], b.idHeaders(c.kind, 1+caller)
 		// The goroutine ends when stop is set, and callers.Wait waits for it.
 		callers.Go(func() error {
 			for i := caller; !stop.Load(); i += callerCount {
@@ -131,7 +132,7 @@ func (b *bench) runBulk(ctx context.Context, t *target, c idCase) error {
 		return err
 	}
 	defer cl.Close()
-	p := &load.Producer{Client: cl, Values: b.contents(idValueBytes), Headers: c.headers(1)}
+	p := &load.Producer{Client: cl, Values: b.contents(idValueBytes), Headers: b.idHeaders(c.kind, 1)}
 	atRest, err := restingCores(ctx, t)
 	if err != nil {
 		return err
@@ -154,7 +155,7 @@ func (b *bench) runBulk(ctx context.Context, t *target, c idCase) error {
 	tail, err := cpuUntilRest(ctx, t, atRest)
 	used.cpu += tail
 	b.recordCPU(used, float64(p.Acked()))
-	b.record("CPU at rest", atRest, unitPercent)
+	b.record(metricRestCPU, atRest, unitPercent)
 	return err
 }
 
@@ -191,7 +192,7 @@ func cpuUntilRest(ctx context.Context, t *target, cores float64) (sum time.Durat
 // probeLead. It does not wait for the index.
 func (b *bench) loadIDs(ctx context.Context, t *target) (topic string, err error) {
 	c, began := pendingCase{records: b.reminders.bulkIDs, ids: true}, time.Now()
-	if topic, err = b.fillNew(ctx, t, c.spec(c.records, 0)); err != nil {
+	if topic, err = b.fillNew(ctx, t, b.pendingSpec(c, c.records, 0)); err != nil {
 		return "", err
 	}
 	b.recordTime("acknowledged in", time.Since(began))

@@ -128,7 +128,7 @@ func (b *bench) printReport() error {
 	rs := &b.report
 	for _, t := range []*table{
 		rs.goalTable(), rs.bottleneckTable(), rs.metricTable(), rs.verdictTable(), rs.stealTable(),
-		rs.warmUpTable(),
+		rs.warmUpTable(), rs.scalingTable(),
 	} {
 		if len(t.rows) > 1 {
 			b.print(t)

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"syscall"
 	"time"
-
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
 // The suites. A row's name starts with its suite, so -only can select a whole suite.
@@ -79,7 +77,7 @@ func (b *bench) rows() (all []row) {
 	add(suitePeers, b.peerLiveRows(), b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
 	add(suiteReminders, b.curveRows(), b.scatteredRows(), b.idRows(), b.nineOClockRows(),
-		b.runningRows(), b.mixRows())
+		b.runningRows(), b.mixRows(), b.scalingRows())
 	add(suiteStalls, b.stallRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteOperate, b.operateRows())
@@ -295,7 +293,7 @@ func (b *bench) pendingRow(records int, ids bool) row {
 	}
 	kind, entryBytes := "plain", 24.0
 	if ids {
-		kind, entryBytes = "with IDs", 40+load.IDBytes
+		kind, entryBytes = "with IDs", 40+float64(b.ids.bytes)
 	}
 	r.name = fmt.Sprintf("pending %s, %s", kind, formatCount(float64(records)))
 	r.goals = []goal{absolute(metricIndexEntry, entryBytes), absolute(metricRecovery, 3)}

@@ -1,0 +1,11 @@
+//go:build !linux
+
+package main
+
+import (
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+func exactCPU(pid int) (time.Duration, error) { return harness.CPU(pid) }
