@@ -38,7 +38,9 @@ type chunk struct {
 	pos     int64  // file position of buf[0]
 	from    int64  // file position of the first new byte, after the copied block
 	fill    int64  // file position after the last byte; guarded by Log.mu until sealed
-	clean   bool   // the chunk has been written back; guarded by Log.flushing
+	// delivered is the number of bytes that belong to deliveries. It is guarded like fill.
+	delivered int64
+	clean     bool // the chunk has been written back; guarded by Log.flushing
 
 	refs  atomic.Int32 // 1 for the segment plus 1 per reader or commit
 	state chunkState   // guarded by Buffers.mu

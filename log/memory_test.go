@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -19,6 +20,8 @@ type cacheFixture struct {
 	l    *Log
 	want []byte
 	room int64
+	// attributes are those of the batches that write appends.
+	attributes int16
 }
 
 const testCacheBytes = 8 << 20
@@ -50,6 +53,8 @@ func (f *cacheFixture) write(batches int, grows bool) {
 		for grows && f.b.grow() {
 		}
 		p := keyed(f.t, "k", strings.Repeat(string(rune('a'+f.l.End()%26)), 16_000), 1000)
+		p.SetAttributes(f.attributes)
+		p.SealCRC()
 		if _, _, err := f.l.Append(p, 1); err != nil {
 			f.t.Fatal(err)
 		}
@@ -84,6 +89,21 @@ func TestTheCacheServesABacklogWithinItsLimit(t *testing.T) {
 	}
 	if !f.readsDisk() {
 		t.Error("the cache has kept more than its limit")
+	}
+}
+
+func TestDeliveriesDoNotMakeTheCacheGrow(t *testing.T) {
+	f := newCacheFixture(t, true)
+	q := &f.b.mu.cache
+	for _, produced := range []int{0, 50} {
+		f.attributes = 0
+		f.write(produced, true)
+		before := q.bytes
+		f.attributes = batch.AttrDelivery
+		f.write(200, true)
+		if q.bytes < max(before, q.heapLimit)/2 || q.bytes > before+q.heapLimit || !f.readsDisk() {
+			t.Errorf("deliveries have taken the cache from %d to %d bytes", before, q.bytes)
+		}
 	}
 }
 

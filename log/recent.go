@@ -19,6 +19,7 @@ type chunkQueue struct {
 	bytes, heapBytes int64 // memory of the chunks, and the part of it that is in the Go heap
 	limit, heapLimit int64
 	addedBytes       int64  // memory that was added since the last check for idleness
+	producedBytes    int64  // memory added by all but deliveries since the queue was last idle
 	oldestAtExpiry   *chunk // oldest at the last Buffers.expire
 }
 
@@ -31,6 +32,11 @@ func (q *chunkQueue) push(c *chunk) {
 	}
 	q.newest, c.state = c, chunkCached
 	q.addedBytes += int64(len(c.buf))
+	if c.delivered == 0 {
+		q.producedBytes += int64(len(c.buf))
+	} else {
+		q.producedBytes += c.fill - c.from - c.delivered
+	}
 	q.count(c, 1)
 }
 
@@ -56,8 +62,11 @@ func (q *chunkQueue) count(c *chunk, sign int64) {
 	}
 }
 
-// excess returns how far the queue exceeds its limits.
-func (q *chunkQueue) excess() int64 { return max(q.bytes-q.limit, q.heapBytes-q.heapLimit, 0) }
+// excess returns how far the queue exceeds its limits. Beyond heapLimit, only produced records make
+// it grow. A burst of deliveries would otherwise fill the cache when the server needs memory most.
+func (q *chunkQueue) excess() int64 {
+	return max(q.bytes-min(q.limit, q.heapLimit+q.producedBytes), q.heapBytes-q.heapLimit, 0)
+}
 
 // evictTo removes the oldest chunks until at most n bytes remain, and appends them to evicted.
 func (q *chunkQueue) evictTo(n int64, evicted []*chunk) []*chunk {
@@ -116,7 +125,8 @@ func (b *Buffers) markClean(s *segment, chunks []*chunk, by writtenRange) {
 // finds none evicts chunks.
 func (b *Buffers) planSpareLocked() {
 	q := &b.mu.cache
-	b.spareBytes.Store(max(min(q.bytes, q.limit-q.bytes, spareBytesMax), spareBytesMin))
+	growth := min(q.bytes, q.producedBytes, q.limit-q.bytes)
+	b.spareBytes.Store(max(min(growth, spareBytesMax), spareBytesMin))
 }
 
 // evictLocked reduces a queue to its limits, and appends the chunks to evicted. The caller passes
@@ -163,7 +173,7 @@ func (b *Buffers) resizeCache(limit int64, checksIdle bool) bool {
 	evicted := b.evictLocked(q, b.mu.servesConsumers, nil)
 	if checksIdle {
 		if q.addedBytes < idleBytes {
-			evicted = q.evictTo(0, evicted)
+			evicted, q.producedBytes = q.evictTo(0, evicted), 0
 		}
 		q.addedBytes = 0
 	}
