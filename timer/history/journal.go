@@ -42,6 +42,7 @@ type Journal struct {
 
 	chunks   []chunk // not stored yet
 	buffered int     // their size
+	flushed  int     // their size at the last Flush
 	encoded  []byte  // the State in the last change
 }
 
@@ -96,7 +97,11 @@ func (j *Journal) add(r *Raw) {
 		return
 	}
 	if n := len(j.chunks); n == 0 || len(j.chunks[n-1].events) >= chunkBytes {
-		size := min(n*chunkBytes, chunkBytes+chunkBytes/16) // Most changes have a few events.
+		// Most changes have a few events, and about as many as the one before.
+		size := chunkBytes + chunkBytes/16
+		if n == 0 {
+			size = min(size, j.flushed)
+		}
 		j.chunks = append(j.chunks, chunk{
 			latest: r.Time, events: make([]byte, 0, max(size, 64)),
 			outline: make([]byte, outlineHeaderBytes, 32+size/8),
@@ -150,7 +155,7 @@ func (j *Journal) Flush(w Writer) error {
 			from = i + 1
 		}
 	}
-	j.chunks, j.buffered, j.encoded = nil, 0, j.append(j.encoded[:0])
+	j.chunks, j.buffered, j.flushed, j.encoded = nil, 0, j.buffered, j.append(j.encoded[:0])
 	w.SetHistory([]byte{tableState}, j.encoded)
 	return nil
 }

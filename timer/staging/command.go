@@ -167,7 +167,12 @@ func BuildCommands(now UnixMs, commands []Command) batch.Batch {
 }
 
 func encodeCommands(commands []Command) []byte {
-	value := make([]byte, 0, 16+48*len(commands))
+	const usualBytes = 24 // of a command without its ID
+	size := 16
+	for i := range commands {
+		size += usualBytes + len(commands[i].ID)
+	}
+	value := make([]byte, 0, size)
 	value = append(value, commandsVersion)
 	value = binary.AppendUvarint(value, uint64(len(commands)))
 	for i := range commands {
@@ -188,7 +193,10 @@ func encodeCommands(commands []Command) []byte {
 
 // ReadCommands decodes a command batch whose CRC was checked. A batch that cleaning has emptied
 // yields no commands. The IDs alias b.
-func ReadCommands(b batch.Batch) ([]Command, error) {
+func ReadCommands(b batch.Batch) ([]Command, error) { return ReadCommandsInto(nil, b) }
+
+// ReadCommandsInto is like ReadCommands, but uses the memory of scratch.
+func ReadCommandsInto(scratch []Command, b batch.Batch) ([]Command, error) {
 	if b.Count() == 0 {
 		return nil, nil
 	}
@@ -204,7 +212,8 @@ func ReadCommands(b batch.Batch) ([]Command, error) {
 		return bad()
 	}
 	d := varint.NewReader(v[1:])
-	commands := make([]Command, d.Unsigned(uint64(len(v))/commandBytesMin))
+	count := int(d.Unsigned(uint64(len(v)) / commandBytesMin))
+	commands := append(scratch[:0], make([]Command, count)...)
 	for i := range commands {
 		c := &commands[i]
 		first := d.Byte()
