@@ -24,10 +24,12 @@ func (ap *applier) mustApply(b batch.Batch) (bool, error) {
 
 // applyCommands applies a command batch and returns the outcomes of its operator commands.
 func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) {
-	commands, err := staging.ReadCommands(b)
+	commands, err := staging.ReadCommandsInto(ap.commands, b)
 	if err != nil {
 		return nil, err
 	}
+	ap.commands = commands
+	defer clear(commands) // Their IDs would keep the batch in memory.
 	if _, err := ap.applyHistory(b); err != nil {
 		return nil, err
 	}
@@ -218,6 +220,6 @@ func (ap *applier) setDue(e entry.Entry, c *staging.Command, scheduled UnixMs) (
 		ap.internalFlags++
 	}
 	ap.track(moved, string(c.ID))
-	ap.overrides[e.First()] = index.Override{Key: moved.Key, Scheduled: scheduled}
+	ap.overrides.Set(e.First(), index.Override{Key: moved.Key, Scheduled: scheduled})
 	return stays
 }

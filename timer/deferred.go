@@ -23,7 +23,7 @@ import (
 // cancellation has been applied, or it waits for the command that expires it or sets its next due
 // time. The entries remain in the index. The step lock guards the set.
 type deferredSet struct {
-	entries     map[entry.Position]*deferredEntry
+	entries     entry.Table[*deferredEntry]
 	low         entry.Key        // lower bound of the entries' keys
 	fenced      int              // number of fenced entries
 	needCommand []entry.Position // entries whose command is not appended yet
@@ -52,15 +52,17 @@ type deferredEntry struct {
 }
 
 func newDeferredSet() *deferredSet {
-	return &deferredSet{entries: map[entry.Position]*deferredEntry{}, low: entry.MaxKey}
+	return &deferredSet{low: entry.MaxKey}
 }
 
 // put adds an entry unless its position is already in the set.
-func (ds *deferredSet) put(e deferredEntry) {
-	if _, ok := ds.entries[e.Position]; ok {
+func (ds *deferredSet) put(e *deferredEntry) {
+	if ds.has(e.Position) {
 		return
 	}
-	ds.entries[e.Position] = &e
+	kept := spareDeferred.take()
+	*kept = *e
+	ds.entries.Set(e.Position, kept)
 	ds.low = entry.Min(ds.low, e.Key)
 	if e.delivery.known {
 		ds.awaitingNext.Add(e.delivery.base, 1)
@@ -73,33 +75,30 @@ func (ds *deferredSet) put(e deferredEntry) {
 }
 
 // has reports whether p is in the set.
-func (ds *deferredSet) has(p entry.Position) bool {
-	_, ok := ds.entries[p]
-	return ok
-}
+func (ds *deferredSet) has(p entry.Position) bool { return ds.entries.Get(p) != nil }
 
 // committed returns the entry at p if its delivery has committed, or nil.
 func (ds *deferredSet) committed(p entry.Position) *deferredEntry {
-	if e := ds.entries[p]; e != nil && e.op == staging.OpNext {
+	if e := ds.entries.Get(p); e != nil && e.op == staging.OpNext {
 		return e
 	}
 	return nil
 }
 
-// remove deletes the entry at p and reports whether it existed.
+// remove deletes the entry at p and reports whether it existed. Its memory is then reused.
 func (ds *deferredSet) remove(p entry.Position) bool {
-	e, ok := ds.entries[p]
-	if !ok {
+	e := ds.entries.Delete(p)
+	if e == nil {
 		return false
 	}
-	delete(ds.entries, p)
 	if e.delivery.known {
 		ds.awaitingNext.Done(e.delivery.base)
 	}
 	if e.until > 0 {
 		ds.fenced--
 	}
-	if len(ds.entries) == 0 {
+	spareDeferred.giveBack(e)
+	if ds.entries.Len() == 0 {
 		ds.low, ds.needCommand = entry.MaxKey, ds.needCommand[:0]
 	}
 	return true
@@ -109,9 +108,9 @@ func (ds *deferredSet) remove(p entry.Position) bool {
 // the set is never empty, and the index can only delete a range below low.
 func (ds *deferredSet) raiseLow(removed int) {
 	const visitsPerRemoval = 8
-	if len(ds.entries) < visitsPerRemoval*removed {
+	if ds.entries.Len() < visitsPerRemoval*removed {
 		ds.low = entry.MaxKey
-		for _, e := range ds.entries {
+		for _, e := range ds.entries.All {
 			ds.low = entry.Min(ds.low, e.Key)
 		}
 	}
@@ -137,10 +136,10 @@ func (ds *deferredSet) release(to Offset, fn func(e entry.Entry)) {
 	if ds.fenced == 0 {
 		return
 	}
-	for p, e := range ds.entries {
+	for p, e := range ds.entries.All {
 		if e.until > 0 && e.until <= to {
-			ds.remove(p)
 			fn(e.Entry)
+			ds.remove(p)
 		}
 	}
 }
@@ -172,7 +171,7 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 	if len(st.deferred.needCommand) == 0 || s.mustWait(now) {
 		return false, nil
 	}
-	st.command, st.missedRuns = st.command[:0], history.Payload{}
+	st.command, st.ids, st.missedRuns = st.command[:0], st.ids[:0], history.Payload{}
 	n := min(len(st.deferred.needCommand), commandsMax)
 	var ends endings
 	var fenced []entry.Position
@@ -181,8 +180,8 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 			n = i
 			break
 		}
-		e, ok := st.deferred.entries[p]
-		if !ok || e.sent {
+		e := st.deferred.entries.Get(p)
+		if e == nil || e.sent {
 			continue // The record was cancelled or replaced, or its command is already appended.
 		}
 		isFenced := false
@@ -218,7 +217,7 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 			return false, fmt.Errorf("append %d commands: %w", len(st.command), err)
 		}
 		for i := range st.command {
-			st.deferred.entries[st.command[i].Key.Position].sent = true
+			st.deferred.entries.Get(st.command[i].Key.Position).sent = true
 		}
 	}
 	st.deferred.fencedEnds = append(st.deferred.fencedEnds, fenced...)
@@ -254,7 +253,9 @@ func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, er
 	if e.op == staging.OpSkip {
 		return s.skipCommand(e, now), nil
 	}
-	c := staging.Command{Op: e.op, Key: e.Key, ID: []byte(e.id)}
+	at := len(s.step.ids)
+	s.step.ids = append(s.step.ids, e.id...)
+	c := staging.Command{Op: e.op, Key: e.Key, ID: s.step.ids[at:]}
 	if c.Op != staging.OpNext {
 		return c, nil
 	}

@@ -107,7 +107,7 @@ func (s *Schedule) deferReplayed(e entry.Entry, r cachedOptions, due UnixMs) {
 	if e.Flags.Has(entry.Moved) {
 		r.delivery.due = due // The record may have been moved after the delivery.
 	}
-	s.step.deferred.put(deferredEntry{Entry: e, cachedOptions: r, op: staging.OpNext})
+	s.step.deferred.put(&deferredEntry{Entry: e, cachedOptions: r, op: staging.OpNext})
 }
 
 // resumePoint returns the progress to store in the index, from which recovery resumes. Recovery
@@ -135,7 +135,7 @@ func (s *Schedule) findDeliveries(a *index.Applied, count int64) error {
 		if err := eachDeliveryBatch(s.partitionLog, from, a.PartitionLog, f.scanBatch); err != nil {
 			return err
 		}
-		if from == first || int64(len(s.step.deferred.entries)) >= count {
+		if from == first || int64(s.step.deferred.entries.Len()) >= count {
 			return nil
 		}
 	}

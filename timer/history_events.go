@@ -159,7 +159,7 @@ func (s *Schedule) noteMissedRuns(e *deferredEntry, c *staging.Command, now Unix
 			last.regular = due
 		}
 	}
-	event := history.Raw{ID: batch.WithoutQuotes([]byte(e.id)), Event: history.Event{
+	event := history.Raw{ID: batch.WithoutQuotes(c.ID), Event: history.Event{
 		Kind: history.RunsMissed, Flags: history.Recurs, Time: now, Position: e.Position,
 		Due: last.regular,
 	}}

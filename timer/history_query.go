@@ -47,7 +47,7 @@ func (s *Schedule) viewJournal() (v journalView, _ error) {
 	s.rewindJournal()
 	v.State = st.journal.State
 	v.since = max(v.Since, min(s.historyFrom(), s.wall()))
-	for p, f := range st.inFlight {
+	for p, f := range st.inFlight.All {
 		if f.cancelled {
 			v.inFlight = append(v.inFlight, p)
 		}

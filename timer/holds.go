@@ -208,10 +208,10 @@ func (s *Schedule) ReleaseHolds(ctx context.Context, ids []string, isLeader func
 		}
 		s.endHold(id)
 	}
-	for p, e := range st.deferred.entries {
+	for p, e := range st.deferred.entries.All {
 		if e.until == untilHoldEnds && !st.holds.has(e.id) {
-			st.deferred.remove(p)
 			st.window.Arrive(e.Entry)
+			st.deferred.remove(p)
 		}
 	}
 	return s.annotate(staging.AnnotateReleased, stored) // Without it, the next leader checks again.

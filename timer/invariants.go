@@ -50,8 +50,8 @@ func checkApplied(s *Schedule) {
 		"NowDone is %d, want at most the applied staging offset %d", nowDone, a.Staging)
 	invariant.Check(committedTo <= a.PartitionLog,
 		"a settlement may reach %d, want at most the applied offset %d", committedTo, a.PartitionLog)
-	invariant.Check(deferred.fenced <= len(deferred.entries),
-		"%d entries are fenced, want at most the %d deferred", deferred.fenced, len(deferred.entries))
+	invariant.Check(deferred.fenced <= deferred.entries.Len(),
+		"%d entries are fenced, want at most the %d deferred", deferred.fenced, deferred.entries.Len())
 }
 
 func checkLeader(s *Schedule) {
@@ -69,8 +69,8 @@ func checkLeader(s *Schedule) {
 		st.window.NextCommit(), a.PartitionLog)
 	invariant.Check(int64(inFlight) <= a.Pending,
 		"%d entries are in flight, want at most the %d of the index", inFlight, a.Pending)
-	invariant.Check(len(st.inFlight) <= inFlight,
-		"%d deliveries are tracked, want at most the %d in flight", len(st.inFlight), inFlight)
+	invariant.Check(st.inFlight.Len() <= inFlight,
+		"%d deliveries are tracked, want at most the %d in flight", st.inFlight.Len(), inFlight)
 	invariant.Check(s.LastDeliveryMs() >= s.o.LastDeliveryMs,
 		"the last delivery has the timestamp %d, want at least the previous leader's %d",
 		s.LastDeliveryMs(), s.o.LastDeliveryMs)

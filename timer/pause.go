@@ -25,7 +25,7 @@ func (ap *applier) setPaused(e entry.Entry, isPaused bool) Outcome {
 	}
 	ap.noteEffect(&e)
 	if !e.HasOverride() {
-		ap.overrides[e.First()] = index.Override{Key: e.Key, Scheduled: e.Due}
+		ap.overrides.Set(e.First(), index.Override{Key: e.Key, Scheduled: e.Due})
 	}
 	e.Flags = e.Flags ^ entry.Paused | entry.Moved
 	ap.setFlags(e)
@@ -54,7 +54,7 @@ func (ap *applier) skip(c *staging.Command) error {
 
 // updateFlags implements applier.onFlags. It updates the copy of an entry that is in memory.
 func (s *Schedule) updateFlags(e entry.Entry) {
-	if f := s.step.inFlight[e.Position]; f != nil {
+	if f := s.step.inFlight.Get(e.Position); f != nil {
 		f.Flags = e.Flags
 	} else if !s.step.deferred.updateFlags(e) {
 		s.step.window.Update(e)
@@ -63,7 +63,7 @@ func (s *Schedule) updateFlags(e entry.Entry) {
 
 // updateFlags reports whether the set has the entry.
 func (ds *deferredSet) updateFlags(e entry.Entry) bool {
-	d := ds.entries[e.Position]
+	d := ds.entries.Get(e.Position)
 	if d != nil {
 		d.Flags = e.Flags
 	}

@@ -136,7 +136,7 @@ func TestACommittedRunIsKnownWithoutItsFlag(t *testing.T) {
 	if due, _, _ := w.s.FirstDue(); due != testNow+5000 {
 		t.Errorf("the first due time is in %d ms, want 5000", due-testNow)
 	}
-	rule := w.s.step.deferred.entries[e.Position].recur
+	rule := w.s.step.deferred.entries.Get(e.Position).recur
 	if next, ok := w.s.nextRun(e, e.Due, rule); !ok || next.Occurrence != 1 {
 		t.Errorf("a declaration would take over the run %s", next.Position)
 	}

@@ -56,25 +56,20 @@ type optionsRecord struct {
 }
 
 // classify decides whether a due record with schedule options is delivered, fenced, expired or
-// skipped.
-func (s *Schedule) classify(
-	e entry.Entry, d *staging.Decision, now UnixMs,
-) (r optionsRecord, v verdict, err error) {
-	options, err := d.Options()
-	if err != nil {
-		return r, verdictDeliver, err
-	}
-	r.cachedOptions = s.cacheOptions(&options, deliveryInfo{})
+// skipped. It sets c.options.
+func (s *Schedule) classify(c *candidate, e entry.Entry, now UnixMs) (v verdict, err error) {
+	d, options, r := &c.decision, &c.decoded, &c.options
+	*r = optionsRecord{cachedOptions: s.cacheOptions(options, deliveryInfo{})}
 	r.known, r.due = true, d.DueOf(e)
 	r.scheduled, err = s.scheduledFor(e, d)
 	if err != nil {
-		return r, verdictDeliver, err
+		return verdictDeliver, err
 	}
 	if e.Flags.Has(entry.HasID) {
 		r.hash = staging.HashID(options.ID)
 		if until, blocked := s.fence.blocked(r.hash); blocked {
 			r.until = until
-			return r, verdictFence, nil
+			return verdictFence, nil
 		}
 	}
 	if options.Home != nil { // A failure has kept the edit's leader from sending it there.
@@ -82,16 +77,16 @@ func (s *Schedule) classify(
 	}
 	if e.Flags.Has(entry.Recurs) && s.step.holds.has(r.id) {
 		r.until = untilHoldEnds
-		return r, verdictFence, nil
+		return verdictFence, nil
 	}
 	if now > options.Expire {
-		return r, verdictExpire, nil
+		return verdictExpire, nil
 	}
 	r.skipped = runsToSkip(e, &r.cachedOptions, r.due, now)
 	if r.skipped.cause != staging.CauseNone {
-		return r, verdictSkip, nil
+		return verdictSkip, nil
 	}
-	return r, verdictDeliver, nil
+	return verdictDeliver, nil
 }
 
 // scheduledFor returns the time for which an occurrence was scheduled, ignoring moves.
@@ -134,7 +129,7 @@ func (s *Schedule) deferEntry(e entry.Entry, r optionsRecord, v verdict) {
 		deferred.op, deferred.skipped = staging.OpSkip, r.skipped
 	}
 	st.window.Skip()
-	st.deferred.put(deferred)
+	st.deferred.put(&deferred)
 }
 
 // allowed reports whether no record of the finished batch has been fenced since it was added. The
@@ -167,9 +162,9 @@ func (s *Schedule) trackInFlight(due []entry.Entry, info deliveryInfo) {
 		r := &s.step.withOptions[i]
 		e := due[r.at]
 		r.delivery, r.delivery.due = info, e.Due
-		s.step.inFlight[e.Position] = &inFlightRecord{
-			Entry: e, sentAs: e.Key, cachedOptions: r.cachedOptions,
-			offset: info.base + Offset(r.at), dueAs: r.due,
-		}
+		f := spareInFlight.take()
+		f.Entry, f.sentAs, f.cachedOptions = e, e.Key, r.cachedOptions
+		f.offset, f.dueAs = info.base+Offset(r.at), r.due
+		s.step.inFlight.Set(e.Position, f)
 	}
 }

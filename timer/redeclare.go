@@ -151,7 +151,7 @@ func (s *Schedule) resume(
 	if isSame {
 		return staging.Running{IsSame: true, HasEnded: !hasNext}, nil // No hold is needed.
 	}
-	if s.step.inFlight[e.Position] != nil { // A crash could still lose that run.
+	if s.step.inFlight.Get(e.Position) != nil { // A crash could still lose that run.
 		s.step.holds.deliveredTo = s.partitionLog.End()
 	}
 	if !hasNext {
@@ -177,7 +177,7 @@ func (s *Schedule) nextRun(
 	e entry.Entry, scheduled UnixMs, r staging.Recurrence,
 ) (next entry.Key, ok bool) {
 	next = e.Key
-	flight, d := s.step.inFlight[e.Position], s.step.deferred.committed(e.Position)
+	flight, d := s.step.inFlight.Get(e.Position), s.step.deferred.committed(e.Position)
 	if flight == nil && d == nil && !e.Flags.Has(entry.Committed) {
 		return next, true
 	}

@@ -142,15 +142,15 @@ func (s *Schedule) pendingEntry(staged entry.Entry) (e entry.Entry, ok bool, err
 	return s.index.Get(s.partition, ov.Key)
 }
 
-// relocateInMemory corrects the copy of an entry in the deferred set, the in-flight map or the
+// relocateInMemory corrects the copy of an entry in the deferred set, the in-flight table or the
 // window.
 func (s *Schedule) relocateInMemory(e entry.Entry) {
 	st := &s.step
-	if deferred, ok := st.deferred.entries[e.Position]; ok {
+	if deferred := st.deferred.entries.Get(e.Position); deferred != nil {
 		deferred.At = e.At
 		return
 	}
-	if f := st.inFlight[e.Position]; f != nil {
+	if f := st.inFlight.Get(e.Position); f != nil {
 		f.At = e.At
 		return
 	}

@@ -92,7 +92,7 @@ func (s *Schedule) recoverAsFollower(to ends) error {
 func (s *Schedule) resetMemory() {
 	st := &s.step
 	st.window = window.New(s.o.WindowMax, s.o.WheelSlots, s.o.TickMs)
-	st.deferred, st.inFlight = newDeferredSet(), map[entry.Position]*inFlightRecord{}
+	st.deferred, st.inFlight = newDeferredSet(), entry.Table[*inFlightRecord]{}
 	st.dueNow, st.dueNowUncommitted = window.Outstanding{}, window.Outstanding{}
 	s.resetJournal()
 	s.readAhead.reset()
@@ -201,12 +201,12 @@ func (s *Schedule) catchUpAgain() (worked bool, err error) {
 		return false, err
 	}
 	st.applier.count = outcomeCounts{} // Only the leader counts these events.
-	if ds := st.deferred; len(ds.needCommand) > 2*len(ds.entries)+lowEvery {
+	if ds := st.deferred; len(ds.needCommand) > 2*ds.entries.Len()+lowEvery {
 		ds.needCommand = slices.DeleteFunc(ds.needCommand, func(p entry.Position) bool {
 			return !ds.has(p)
 		})
 	}
-	s.shrinkMaps()
+	s.shrinkTables()
 	s.publishAsFollower()
 	return true, nil
 }

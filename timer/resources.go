@@ -118,7 +118,32 @@ type scratch struct {
 	jobHashes   []uint64
 	change      index.Change
 	command     []staging.Command
+	ids         []byte // the IDs in command, or that of a delivery which commits
 	lastRun     lastRun
+}
+
+// spares keeps the memory of unused values for all schedules.
+type spares[T any] struct{ pool sync.Pool }
+
+// A burst would otherwise allocate one of each for every run.
+var (
+	spareInFlight spares[inFlightRecord]
+	spareDeferred spares[deferredEntry]
+)
+
+// take returns a zero value.
+func (s *spares[T]) take() *T {
+	if v, ok := s.pool.Get().(*T); ok {
+		return v
+	}
+	return new(T)
+}
+
+// giveBack takes a value that nobody uses any more.
+func (s *spares[T]) giveBack(v *T) {
+	var zero T
+	*v = zero
+	s.pool.Put(v)
 }
 
 type borrowed struct {
@@ -148,7 +173,7 @@ func (s *Schedule) borrowBuffers() (giveBack func()) {
 // hasLongStep reports whether the next step has much to do. The caller has the step lock.
 func (s *Schedule) hasLongStep() bool {
 	st, to := &s.step, s.watermarks()
-	records := int(to.staging-st.applied.Staging) + len(st.deferred.entries)
+	records := int(to.staging-st.applied.Staging) + st.deferred.entries.Len()
 	if st.role != roleLeader {
 		return st.role == roleFollower &&
 			records+int(to.partitionLog-st.applied.PartitionLog) > shortRecordsMax

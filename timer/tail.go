@@ -187,7 +187,7 @@ func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 	var failed error
 	var late Lateness // Other schedules share the totals, so those are not updated for each record.
 	st.window.Commit(highWatermark, func(f window.Sent) {
-		if f.Flags.Has(entry.HasOptions) || len(st.inFlight) > 0 && st.inFlight[f.Position] != nil {
+		if f.Flags.Has(entry.HasOptions) || st.inFlight.Get(f.Position) != nil {
 			failed = errors.Join(failed, s.commitTracked(f.Key))
 		} else {
 			st.applier.commitPlain(entry.Entry{Key: f.Key, Length: f.Length, Flags: f.Flags})
@@ -207,16 +207,17 @@ func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 // commitTracked applies the committed delivery of a record that step.inFlight tracks.
 func (s *Schedule) commitTracked(k entry.Key) error {
 	st := &s.step
-	f := st.inFlight[k.Position]
+	f := st.inFlight.Delete(k.Position)
 	if f == nil {
 		return fmt.Errorf("%w: delivery %s committed but was not in flight", index.ErrFailed, k.Position)
 	}
-	delete(st.inFlight, k.Position)
+	defer spareInFlight.giveBack(f)
+	st.ids = append(append(st.ids[:0], f.id...), f.extraOf...)
 	st.applier.noteDelivered(&staging.Delivered{
-		ID: []byte(f.id + f.extraOf), Position: k.Position, Due: f.dueAs, Offset: f.offset,
+		ID: st.ids, Position: k.Position, Due: f.dueAs, Offset: f.offset,
 	}, f.delivery.at)
 	if f.Flags.Has(entry.Recurs) && !f.cancelled {
-		st.deferred.put(deferredEntry{
+		st.deferred.put(&deferredEntry{
 			Entry: f.Entry, cachedOptions: f.cachedOptions, op: staging.OpNext,
 		})
 		if !f.Flags.Has(entry.DueNow) {
@@ -233,7 +234,7 @@ func (s *Schedule) commitTracked(k entry.Key) error {
 // time.
 func (s *Schedule) arrive(e entry.Entry) {
 	if e.Flags.Has(entry.Committed) && s.step.window.Covers(e.Key) {
-		s.step.deferred.put(deferredEntry{Entry: e, op: staging.OpNext})
+		s.step.deferred.put(&deferredEntry{Entry: e, op: staging.OpNext})
 		return
 	}
 	s.step.window.Arrive(e)
@@ -247,7 +248,7 @@ func (s *Schedule) dropFromMemory(e entry.Entry) bool {
 	if st.deferred.remove(e.Position) {
 		return true
 	}
-	if f := st.inFlight[e.Position]; f != nil {
+	if f := st.inFlight.Get(e.Position); f != nil {
 		f.cancelled = true
 		return false
 	}
@@ -268,13 +269,13 @@ func (s *Schedule) rekey(e, moved entry.Entry) bool {
 	if st.deferred.remove(e.Position) {
 		return false
 	}
-	if f := st.inFlight[e.Position]; f != nil {
+	if f := st.inFlight.Get(e.Position); f != nil {
 		f.Entry = moved
 		st.window.Rekey(f.sentAs, moved.Key)
 		return true
 	}
 	if !e.Flags.Has(entry.HasOptions) && st.window.IsInFlight(e.Key) {
-		st.inFlight[e.Position] = &inFlightRecord{Entry: moved, sentAs: e.Key}
+		st.inFlight.Set(e.Position, &inFlightRecord{Entry: moved, sentAs: e.Key})
 		st.window.Rekey(e.Key, moved.Key)
 		return true
 	}

@@ -2,6 +2,6 @@
 // the staging log (Entry). A pending record is a scheduled record that waits in the staging log for
 // its due time.
 //
-// The types contain no pointers. Packages index, window and staging share them without depending on
-// each other.
+// These types contain no pointers. Packages index, window and staging share them without depending
+// on each other. A Table maps positions to values.
 package entry

@@ -43,17 +43,13 @@ func (d *DeliveryBuilder) Reset(now UnixMs) {
 	d.hasJobNames = false
 }
 
-// Add appends the verified staged record rec, with stamp as its delivery timestamp. It returns
-// false and adds nothing if the batch would exceed limit. The first record is always added, even if
-// it is larger.
+// Add appends the verified staged record rec, with stamp as its delivery timestamp. options are
+// those of dec. It returns false and adds nothing if the batch would exceed limit. The first record
+// is always added, even if it is larger.
 func (d *DeliveryBuilder) Add(
-	rec []byte, dec Decision, e entry.Entry, stamp UnixMs, limit int,
+	rec []byte, dec Decision, options *ScheduleOptions, e entry.Entry, stamp UnixMs, limit int,
 ) (ok bool, err error) {
 	r, _, err := batch.ParseRecord(rec)
-	if err != nil {
-		return false, err
-	}
-	options, err := dec.Options()
 	if err != nil {
 		return false, err
 	}
@@ -66,7 +62,7 @@ func (d *DeliveryBuilder) Add(
 		d.codec = dec.Codec
 	}
 	before := len(d.buf)
-	if err := d.append(r, dec, &options, e.Position, timestamp); err != nil {
+	if err := d.append(r, dec, options, e.Position, timestamp); err != nil {
 		return false, err
 	}
 	if d.count > 0 && len(d.buf) > limit {
@@ -112,12 +108,13 @@ func (d *DeliveryBuilder) headers(
 	out := d.scratch[:0]
 	left := r.Headers.Count - 1 // The last header is the decision.
 	control := dec.Flags&FlagControl != 0
-	if options.MessageID == nil && options.Recur.recurs() {
+	messageID := options.MessageID
+	if messageID == nil && options.Recur.recurs() {
 		// The topic has no deduplication. Mark the message ID as accepted anyway, or a topic to which the
 		// runs are forwarded would drop them as duplicates.
-		options.MessageID, _ = r.OwnMessageID()
+		messageID, _ = r.OwnMessageID()
 	}
-	accepted := options.MessageID != nil
+	accepted := messageID != nil
 	err = r.EachHeader(func(key, value []byte) bool {
 		if left == 0 {
 			return false
@@ -136,7 +133,7 @@ func (d *DeliveryBuilder) headers(
 		return nil, 0, err
 	}
 	if accepted {
-		out = batch.AppendAccepted(out, r.Headers, options.MessageID)
+		out = batch.AppendAccepted(out, r.Headers, messageID)
 		count++
 	}
 	if control {

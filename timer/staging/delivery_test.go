@@ -18,7 +18,11 @@ func addTo(d *DeliveryBuilder, rec []byte, e entry.Entry, now UnixMs, limit int)
 	if err != nil {
 		return dec, false, err
 	}
-	ok, err := d.Add(rec, dec, e, now, limit)
+	options, err := dec.Options()
+	if err != nil {
+		return dec, false, err
+	}
+	ok, err := d.Add(rec, dec, &options, e, now, limit)
 	return dec, ok, err
 }
 
