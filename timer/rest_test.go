@@ -222,3 +222,23 @@ func TestAFollowerRestsLongerWithinTheSameRecords(t *testing.T) {
 		t.Errorf("the new leader has delivered %d of 1000 records on time", n)
 	}
 }
+
+func TestADeliverySharesOneChangeWithTheWaitingBatches(t *testing.T) {
+	w, _ := restingFixture(t, 1)
+	w.stageTimeout(10)
+	w.runLoop()
+	w.stageTimeout(60_000)
+	w.runLoop()
+	w.advance(10)
+	for range 3 {
+		_, err := w.s.StepUnlessResting()
+		w.must(err)
+	}
+	if inFlight, lag := w.s.Stats().InFlight, w.s.IndexLag(); inFlight != 1 || lag != 1 {
+		t.Fatalf("%d deliveries are in flight, and the index lacks %d records, want 1 and 1", inFlight, lag)
+	}
+	w.runLoop()
+	if pending, lag := w.s.Pending(), w.s.IndexLag(); pending != 1 || lag != 0 {
+		t.Errorf("%d records are pending after the commit, and the index lacks %d, want 1 and 0", pending, lag)
+	}
+}
