@@ -150,3 +150,35 @@ func TestFilterRulesOutNewIDs(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A batch asks every partition of its topic, so each false positive counts many times.
+func TestSteadyChangesLeaveFewFalsePositives(t *testing.T) {
+	ix, err := Open(vfs.NewCrash(1), "/index", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ix.Close()
+	const open, perChange, rounds, probes = 10_000, 1000, 100, 2000
+	wrong := 0
+	for round := range rounds {
+		var c Change
+		for i := round * perChange; i < (round+1)*perChange; i++ {
+			c.IDs = append(c.IDs, IDMapping{ID: fmt.Sprint(i)}, IDMapping{ID: fmt.Sprint(i - open), Deleted: true})
+		}
+		if err := ix.Apply(1, &c); err != nil {
+			t.Fatal(err)
+		}
+		if build := ix.PlanIDFilter(1, open); build != nil {
+			build(nil)
+		}
+		for i := range probes {
+			if ix.filters.of(1).mayHave(fmt.Sprint("absent ", round, " ", i)) {
+				wrong++
+			}
+		}
+	}
+	// About 25 are expected, and 400 from a filter that grows by layers.
+	if wrong > 120 {
+		t.Errorf("%d of %d absent IDs would be read, want at most 120", wrong, rounds*probes)
+	}
+}
