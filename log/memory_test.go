@@ -92,18 +92,18 @@ func TestTheCacheServesABacklogWithinItsLimit(t *testing.T) {
 	}
 }
 
-func TestDeliveriesDoNotMakeTheCacheGrow(t *testing.T) {
+func TestDeliveriesHardlyMakeTheCacheGrow(t *testing.T) {
 	f := newCacheFixture(t, true)
+	f.b.resizeCache(4*deliveredBytesMax, false)
+	f.b.serveConsumers()
+	f.write(100, true)
 	q := &f.b.mu.cache
-	for _, produced := range []int{0, 50} {
-		f.attributes = 0
-		f.write(produced, true)
-		before := q.bytes
-		f.attributes = batch.AttrDelivery
-		f.write(200, true)
-		if q.bytes < max(before, q.heapLimit)/2 || q.bytes > before+q.heapLimit || !f.readsDisk() {
-			t.Errorf("deliveries have taken the cache from %d to %d bytes", before, q.bytes)
-		}
+	want := q.bytes + deliveredBytesMax
+	f.l.expectConsumer(0)
+	f.attributes = batch.AttrDelivery
+	f.write(1200, true)
+	if q.bytes > want || q.bytes < want-chunkBytesMax {
+		t.Errorf("%d bytes are cached, want about %d", q.bytes, want)
 	}
 }
 

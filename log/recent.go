@@ -12,6 +12,10 @@ import (
 // as long.
 const consumerExpiry = time.Second
 
+// deliveredBytesMax is how much deliveries can make a chunkQueue grow. A burst would otherwise fill
+// the cache when the server needs the memory most. It is more than one commit of deliveries has.
+const deliveredBytesMax = 16 << 20
+
 // chunkQueue lists clean chunks, which are kept for readers, from the oldest to the newest. It is
 // linked through the chunks, so that no operation on it allocates or scans.
 type chunkQueue struct {
@@ -62,11 +66,8 @@ func (q *chunkQueue) count(c *chunk, sign int64) {
 	}
 }
 
-// excess returns how far the queue exceeds its limits. Beyond heapLimit, only produced records make
-// it grow. A burst of deliveries would otherwise fill the cache when the server needs memory most.
-func (q *chunkQueue) excess() int64 {
-	return max(q.bytes-min(q.limit, q.heapLimit+q.producedBytes), q.heapBytes-q.heapLimit, 0)
-}
+// excess returns how far the queue exceeds its limits.
+func (q *chunkQueue) excess() int64 { return max(q.bytes-q.limit, q.heapBytes-q.heapLimit, 0) }
 
 // evictTo removes the oldest chunks until at most n bytes remain, and appends them to evicted.
 func (q *chunkQueue) evictTo(n int64, evicted []*chunk) []*chunk {
@@ -136,6 +137,7 @@ func (b *Buffers) planSpareLocked() {
 // they became visible. If mayWait is set, eviction therefore stops at a chunk that a consumer will
 // read next, for as long as the excess fits into ConsumerBytesMax.
 func (b *Buffers) evictLocked(q *chunkQueue, mayWait bool, evicted []*chunk) []*chunk {
+	evicted = q.evictTo(q.producedBytes+deliveredBytesMax, evicted)
 	for q.excess() > 0 {
 		if mayWait && q.oldest.by.isAwaited() && b.consumerBytesLocked() <= b.o.ConsumerBytesMax {
 			b.requestExpiry()
