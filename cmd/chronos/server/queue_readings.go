@@ -37,8 +37,8 @@ func queueReadings(p queues.Problems) []condition.Reading {
 	}
 	return []condition.Reading{
 		reading(p.Drops, "share_dropped_jobs", condition.Near, "jobs were dropped in the last hour",
-			"chronos queue create turns a share group into a queue, which keeps its waiting and its "+
-				"rejected jobs"),
+			"unless a reset or a deletion of records has dropped them, run chronos queue create, because "+
+				"a queue keeps its waiting and its rejected jobs"),
 		reading(p.DeadLetters, "share_dead_letters", condition.Failing, "dead letters cannot be written",
 			"make sure that the topic exists, has "+metadata.ConfigDeadLetterQueue+"=true and accepts"+
 				" writes; the log of the broker that leads the jobs' partition has the error"),
