@@ -137,6 +137,7 @@ func (b *Buffers) planSpareLocked() {
 // they became visible. If mayWait is set, eviction therefore stops at a chunk that a consumer will
 // read next, for as long as the excess fits into ConsumerBytesMax.
 func (b *Buffers) evictLocked(q *chunkQueue, mayWait bool, evicted []*chunk) []*chunk {
+	q.producedBytes = min(q.producedBytes, q.bytes) // Room that they have left is not for deliveries.
 	evicted = q.evictTo(q.producedBytes+deliveredBytesMax, evicted)
 	for q.excess() > 0 {
 		if mayWait && q.oldest.by.isAwaited() && b.consumerBytesLocked() <= b.o.ConsumerBytesMax {
