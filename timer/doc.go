@@ -33,7 +33,8 @@
 // A Schedule works in steps. On the leader, [Schedule.Step] does the following:
 //
 //  1. It tails both logs up to their high watermarks. Staged records are added to the index,
-//     commands are applied, and committed deliveries are removed.
+//     commands are applied, and committed deliveries are removed. A step that delivers during a
+//     rest leaves this to the next one.
 //  2. It loads the index entries that are due soon into the window, which keeps them in a timing
 //     wheel.
 //  3. It passes the due records, which were loaded in the background, to the [Sink] in batches.

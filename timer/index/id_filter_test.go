@@ -182,3 +182,27 @@ func TestSteadyChangesLeaveFewFalsePositives(t *testing.T) {
 		t.Errorf("%d of %d absent IDs would be read, want at most 120", wrong, rounds*probes)
 	}
 }
+
+func TestReusedIDsKeepTheFilterSmall(t *testing.T) {
+	ix, err := Open(vfs.NewCrash(1), "/index", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ix.Close()
+	const ids = 500
+	for round := range 200 {
+		var c Change
+		for i := range ids {
+			c.IDs = append(c.IDs, IDMapping{ID: fmt.Sprint(i), Deleted: round%2 == 1})
+		}
+		if err := ix.Apply(1, &c); err != nil {
+			t.Fatal(err)
+		}
+		if build := ix.PlanIDFilter(1, ids); build != nil {
+			build(nil)
+		}
+	}
+	if bytes := ix.filters.of(1).Ready.Bytes(); bytes > 8<<10 {
+		t.Errorf("the filter of %d IDs has %d bytes", ids, bytes)
+	}
+}
