@@ -162,6 +162,9 @@ func (s *Schedule) finishRecovery() error {
 	if st.failed != nil || !s.IsRecovering() || s.mustWait(s.wall()) {
 		return st.failed
 	}
+	// A crash under load has usually interrupted a large compaction, which now begins again.
+	resume := s.index.PauseCompactions()
+	defer resume()
 	began := s.o.Clock.Elapsed()
 	switch err := s.recover(st.recoverTo); {
 	case errors.Is(err, errClosing):

@@ -2,11 +2,19 @@ package index
 
 import (
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
+
+// Compactions pause only in the first pausesEnd after the index was opened, because a long
+// catch-up needs them. A paused one looks again after pausePoll.
+const pausesEnd, pausePoll = 10 * time.Second, 10 * time.Millisecond
 
 // compactions is a pebble.CompactionScheduler that runs one compaction at a time. It needs no
 // goroutine: Pebble requests a compaction after each flush, and is offered the next when one
@@ -16,6 +24,9 @@ import (
 // No compaction starts before the index is open. If the open failed, a running compaction would
 // find its files closed and panic.
 type compactions struct {
+	began  time.Duration // running time
+	pauses atomic.Int32
+
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		offered  sync.Cond // signaled when offering becomes false
@@ -30,6 +41,7 @@ type compactions struct {
 
 func newCompactions() *compactions {
 	c := &compactions{}
+	_, c.began = clock.Real().Read()
 	c.mu.offered.L = &c.mu
 	return c
 }
@@ -118,8 +130,23 @@ func (c *compactions) Started() {}
 // MeasureCPU implements pebble.CompactionGrantHandle and does nothing.
 func (c *compactions) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
-// CumulativeStats implements pebble.CompactionGrantHandle and does nothing.
-func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+// CumulativeStats implements pebble.CompactionGrantHandle. A compaction calls it regularly and
+// without a lock, so it waits here during a pause.
+func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) {
+	for c.pauses.Load() > 0 {
+		if _, now := clock.Real().Read(); now-c.began >= pausesEnd {
+			return
+		}
+		task.Sleep(clock.Real(), pausePoll, nil)
+	}
+}
+
+// PauseCompactions implements Index.
+func (ix *Pebble) PauseCompactions() (resume func()) {
+	c := ix.database.compactions
+	c.pauses.Add(1)
+	return func() { c.pauses.Add(-1) }
+}
 
 // Done is called by Pebble when a compaction has finished.
 func (c *compactions) Done() {

@@ -126,6 +126,9 @@ type Index interface {
 	IsBehind() bool
 	// AwaitRoom waits while a large change could stall all others, or until stop is closed.
 	AwaitRoom(stop <-chan struct{})
+	// PauseCompactions leaves the CPU to a catch-up until resume is called. It has an effect only in
+	// the first seconds after Open.
+	PauseCompactions() (resume func())
 	// Scan calls fn for up to limit entries in key order, starting at from, until fn returns false.
 	Scan(p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool) error
 	// Get returns the entry with key k, if it exists.
