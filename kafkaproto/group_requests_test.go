@@ -1,6 +1,7 @@
 package kafkaproto
 
 import (
+	"bytes"
 	"encoding/binary"
 	"strings"
 	"testing"
@@ -65,7 +66,11 @@ func TestOversizedRequestsAreLogged(t *testing.T) {
 	manyOffsets := &kmsg.OffsetFetchRequest{Version: 6, Topics: []kmsg.OffsetFetchRequestTopic{
 		{Topic: "t", Partitions: make([]int32, 800_000)},
 	}}
-	longName := &kmsg.SyncGroupRequest{Version: 4, MemberID: strings.Repeat("m", 1<<20+1)}
+	// kmsg refuses to encode this name, so the longest that it allows gets one more byte.
+	longest := strings.Repeat("m", 32767)
+	longName := bytes.Replace(encode(1, &kmsg.SyncGroupRequest{Version: 4, MemberID: longest}),
+		[]byte("\x80\x80\x02m"), []byte("\x81\x80\x02mm"), 1)
+	binary.BigEndian.PutUint32(longName, uint32(len(longName)-4))
 	for cause, c := range map[string]struct {
 		requestBytes int
 		raw          []byte
@@ -75,7 +80,7 @@ func TestOversizedRequestsAreLogged(t *testing.T) {
 		"key 14, the limit is 33554432 (no flag":             {0, announce(syncOf(1), GroupRequestBytesMax+1)},
 		"key 3, the limit is 1048576 (no flag":               {0, announce(metadataOf("t"), OtherRequestBytesMax+1)},
 		"bytes of memory; the limit is 33554432":             {0, encode(1, manyOffsets)},
-		"a string of more than 1048576 bytes":                {0, encode(1, longName)},
+		"a string of more than 32767 bytes":                  {0, longName},
 	} {
 		core, seen := observer.New(zap.InfoLevel)
 		inBubble(t, Options{Logger: zap.New(core), MaxRequestBytes: c.requestBytes}, func(t *testing.T, h *harness) {

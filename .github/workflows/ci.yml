@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ github.event_name == 'schedule' && 180 || 90 }}
     container:
-      image: golang:1.26-bookworm # Debian 12 with Go, make, a C compiler and Git
+      image: golang:1.27-bookworm # Debian 12 with Go, make, a C compiler and Git
       # The tests create network namespaces and mounts, and need an init that reaps orphans.
       options: --privileged --init
     steps:
@@ -35,7 +35,7 @@ jobs:
           apt-get install -q -y iproute2 zstd
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -60,7 +60,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

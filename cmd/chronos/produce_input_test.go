@@ -114,7 +114,7 @@ func TestJSONRoundTrip(t *testing.T) {
 		`"key":"","value":""`,
 		`"key":null,"key_base64":"/wA=","value":null,"value_base64":"//4K"`,
 		`"key":"é","value":"a\r\n\u0000","headers":[{"name":"a","value":null},{"name":"a","value":""},` +
-			`{"name":"\ufffd","value":null,"value_base64":"gA==","name_base64":"/w=="}]`,
+			`{"name":"` + "\ufffd" + `","value":null,"value_base64":"gA==","name_base64":"/w=="}]`,
 	} {
 		want += `{"topic":"orders","partition":0,"offset":` + string(rune('0'+i)) +
 			`,"timestamp_ms":1767225600000,` + fields + "}\n"

@@ -153,10 +153,14 @@ func TestLargestTransactionEnds(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		named := func(n int) TopicPartition { return TopicPartition{strings.Repeat("t", n), 0} }
-		m, _, err := w.last("x").add(p, []TopicPartition{named(recordBytesMax / 2)}, 0)
+		const step = 25_000 // A record cannot have a name of more than 32,767 bytes.
+		for i := range recordBytesMax/step - 1 {
+			wantErr(t, w.add("x", p, named(step+i)).Get(), nil)
+		}
+		m, _, err := w.last("x").add(p, []TopicPartition{named(step - 1)}, 0)
 		wantErr(t, err, nil)
 		r := recordOf("x", &m)
-		largest := recordBytesMax/2 + recordBytesMax - len(r.Key) - len(r.Value)
+		largest := step - 1 + recordBytesMax - len(r.Key) - len(r.Value)
 		wantErr(t, w.add("x", p, named(largest+1)).Get(), coordinator.ErrLimit)
 		wantErr(t, w.add("x", p, named(largest)).Get(), nil)
 		wantErr(t, w.end("x", p, true, true).Get().Err, nil)

@@ -271,7 +271,7 @@ func wrongTimeouts(_ context.Context, c *noisyClients) (clientFunc, error) {
 func patterns(_ context.Context, c *noisyClients) (clientFunc, error) {
 	var requests [][]byte
 	for i, pattern := range []string{
-		strings.Repeat(`\pL{1000}`, 5000), strings.Repeat("x", 500_000), strings.Repeat("(", 100_000),
+		strings.Repeat(`\pL{1000}`, 3640), strings.Repeat("x", 32_767), strings.Repeat("(", 32_767),
 		"(a*)*(a*)*(a*)*b", ".*",
 	} {
 		r := kmsg.NewPtrConsumerGroupHeartbeatRequest()

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/log"
@@ -248,5 +249,16 @@ func TestMessagesAreTruncated(t *testing.T) {
 func TestDecompressionLimitIsMessageTooLarge(t *testing.T) {
 	if code := codeOf(fmt.Errorf("batch: %w", compression.ErrBomb)); code != kerr.MessageTooLarge.Code {
 		t.Errorf("%v", kerr.ErrorForCode(code))
+	}
+}
+
+func TestAResponseThatCannotBeEncodedIsAnError(t *testing.T) {
+	r := &kmsg.ListGroupsResponse{Version: 4, Groups: []kmsg.ListGroupsResponseGroup{{}}}
+	for n, want := range map[int]error{stringBytesMax: nil, stringBytesMax + 1: ErrRefused} {
+		r.Groups[0].Group = strings.Repeat("g", n)
+		out, err := appendResponse([]byte("earlier"), r)
+		if !errors.Is(err, want) || !strings.HasPrefix(string(out), "earlier") || (len(out) > n) != (want == nil) {
+			t.Errorf("a name of %d bytes gives %d bytes: %v", n, len(out), err)
+		}
 	}
 }

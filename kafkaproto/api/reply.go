@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -116,13 +117,24 @@ func (w *Waiter) encode(dst []byte, r kmsg.Response) ([]byte, error) {
 	w.setThrottleTime(r)
 	n := encodedBytes(r)
 	if n <= cap(dst)-len(dst) {
-		return r.AppendTo(dst), nil
+		return appendResponse(dst, r)
 	}
 	before := w.reserved
 	if _, err := w.reserveChunk(int64(len(dst) + n)); err != nil {
 		return dst, err
 	}
-	return w.fit(r.AppendTo(w.Grow(dst, n)), before), nil
+	dst, err := appendResponse(w.Grow(dst, n), r)
+	return w.fit(dst, before), err
+}
+
+// appendResponse is r.AppendTo with an error. The limit on the strings of requests keeps new ones
+// from failing it, but version 0.6.0 could store longer strings.
+func appendResponse(dst []byte, r kmsg.Response) ([]byte, error) {
+	if out := r.AppendTo(dst); out != nil {
+		return out, nil
+	}
+	return dst, fmt.Errorf("%w: the response has a string of more than %d bytes, which Kafka's protocol "+
+		"cannot carry", ErrRefused, stringBytesMax)
 }
 
 // tryReserve reserves n bytes from the shared pool if they are free. They stay reserved until

@@ -22,9 +22,9 @@ import (
 // tag.
 const tagsMax = 64
 
-// stringBytesMax limits one string, because names are copied into errors and log lines. Kafka's
-// limit is 32,767 bytes.
-const stringBytesMax = 1 << 20
+// stringBytesMax is Kafka's limit for one string. kmsg decodes a longer one, but cannot encode a
+// response that repeats it.
+const stringBytesMax = 32767
 
 // The memory that decoded elements occupy, rounded up.
 const (

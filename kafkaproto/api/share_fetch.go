@@ -150,7 +150,8 @@ func (f *shareFetchReply) AppendBody(w *Waiter, dst []byte) (_ []byte, err error
 	}
 	w.Throttle(f.call.chargeQuota(metadata.QuotaFetched, float64(len(records))))
 	w.setThrottleTime(out)
-	return w.fit(out.AppendTo(w.Grow(dst, encodedBytes(out))), before), nil
+	dst, err = appendResponse(w.Grow(dst, encodedBytes(out)), out)
+	return w.fit(dst, before), err
 }
 
 // delayRefusal parks a rejected request for max_wait_ms, because clients retry without backoff.

@@ -21,7 +21,8 @@ const (
 	zstdSlackBytes = 16
 )
 
-// zstdEncoders pools encoders for each of the library's four levels.
+// zstdEncoders pools encoders for four of the library's levels. The fifth is left out, because it
+// takes up to 40 times as long as the fourth, and 30 MB for each encoder.
 var zstdEncoders [zstd.SpeedBestCompression + 1]sync.Pool
 
 func newZstdEncoder(level zstd.EncoderLevel) (*zstd.Encoder, error) {
@@ -42,7 +43,7 @@ var (
 func compressZstd(dst, src []byte, level Level) ([]byte, error) {
 	speed := zstd.SpeedDefault
 	if level != 0 {
-		speed = zstd.EncoderLevelFromZstd(int(level))
+		speed = min(zstd.EncoderLevelFromZstd(int(level)), zstd.SpeedBestCompression)
 	}
 	pool := &zstdEncoders[speed]
 	e, _ := pool.Get().(*zstd.Encoder)

@@ -28,7 +28,7 @@ const escape = `\udc`
 // Marshal is json.Marshal.
 func Marshal(v any) ([]byte, error) {
 	text, err := json.Marshal(v)
-	if err != nil || !bytes.Contains(text, []byte(`\ufffd`)) { // A valid U+FFFD is not escaped.
+	if err != nil || !bytes.Contains(text, []byte("\ufffd")) { // Each invalid byte leaves one.
 		return text, err
 	}
 	hidden := reflect.New(reflect.TypeOf(v)).Elem()

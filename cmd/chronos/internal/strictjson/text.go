@@ -3,14 +3,13 @@ package strictjson
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"sync"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 )

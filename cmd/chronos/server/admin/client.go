@@ -195,7 +195,11 @@ func (n *Node) serveKafka(ctx context.Context, q *kafkaRequest) (kafkaResponse, 
 	if err != nil {
 		return kafkaResponse{}, err
 	}
-	return kafkaResponse{response.AppendTo(nil)}, nil
+	body := response.AppendTo(nil)
+	if body == nil {
+		return kafkaResponse{}, errors.New("the response has a string of more than 32767 bytes")
+	}
+	return kafkaResponse{body}, nil
 }
 
 // brokerClient sends the caller's Kafka requests to one broker.
@@ -214,7 +218,10 @@ func (b brokerClient) Request(ctx context.Context, r kmsg.Request) (kmsg.Respons
 	if version, ok := versionsOnCredit[kmsg.Key(r.Key())]; ok && b.c.isAdmitted {
 		r.SetVersion(version)
 	}
-	caller, body := b.c.caller, r.AppendTo(nil)
+	caller, body := b.c.caller, r.AppendTo([]byte{})
+	if body == nil {
+		return nil, errorf(Invalid, "a name or value has more than 32767 bytes, which is Kafka's limit")
+	}
 	if b == b.c.local() {
 		response, err := b.c.n.o.Kafka(ctx,
 			api.DirectRequest{Client: caller, Key: r.Key(), Version: r.GetVersion(), Body: body})
