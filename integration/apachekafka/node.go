@@ -78,7 +78,7 @@ func FetchPOM(pom, dir string) (string, error) {
 	// The optimizing compiler does not pay off in a run of seconds.
 	cmd.Env = append(os.Environ(), "MAVEN_OPTS=-XX:TieredStopAtLevel=1 "+os.Getenv("MAVEN_OPTS"))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("fetch the jars of %s, which needs Maven and Java 17: %w\n%s",
+		return "", fmt.Errorf("fetch the jars of %s, which needs Maven and Java 25: %w\n%s",
 			pom, err, out)
 	}
 	return filepath.Join(dir, "*"), nil

@@ -8,7 +8,7 @@
 //
 // # Commands
 //
-// The checks need Node.js 20 and npm. The specs and the screenshots also need /usr/bin/chromium, or
+// The checks need Node.js 26 and npm. The specs and the screenshots also need /usr/bin/chromium, or
 // the program that CHRONOS_TEST_CHROMIUM names. CHRONOS_BIN names another binary for the specs and
 // the demo.
 //

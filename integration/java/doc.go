@@ -2,5 +2,5 @@
 // a server. Both frameworks copy the headers of consumed records to their output. The package also
 // runs Kafka's command-line tools and its share consumer.
 //
-// The tests need JDK 17 or later and Maven, which downloads the libraries on the first run.
+// The tests need JDK 25 and Maven, which downloads the libraries on the first run.
 package java

@@ -11,7 +11,7 @@
 // kafkaproto/APIS.md lists the intended differences. For each of its rows, one of the files
 // *_differences_test.go says how the verdicts change.
 //
-// After you change a test's inputs, record the verdicts again. This needs Maven and Java 17. With
+// After you change a test's inputs, record the verdicts again. This needs Maven and Java 25. With
 // -run, only the selected scenarios are recorded.
 //
 //	go test ./integration/parity -parity.record

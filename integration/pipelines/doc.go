@@ -1,6 +1,6 @@
 // Package pipelines tests docs/kafka/integrations.md with real programs: PostgreSQL, Kafka Connect
 // with Debezium, and Flink. The tests take their settings and SQL from the page's code blocks, and
-// need Maven, a JDK 17, curl and Debian's PostgreSQL. The XML files set the components' versions.
+// need Maven, a JDK 25, curl and Debian's PostgreSQL. The XML files set the components' versions.
 //
 // Both pipelines turn invoices into reminders, so they pass the same trial. The trial sends
 // invoices without a due time, with one in the past and with one in the near future. Meanwhile it

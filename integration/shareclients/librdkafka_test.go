@@ -9,7 +9,7 @@ import (
 )
 
 // librdkafka is the version of librdkafka and of the Python package that bundles it.
-const librdkafka = "2.15.1"
+const librdkafka = "2.16.2"
 
 // TestLibrdkafka has the members of sharer.py work on a queue.
 func TestLibrdkafka(t *testing.T) {

@@ -10,8 +10,6 @@ const current = new AsyncLocalStorage<Link>();
 
 /** Runs an attempt as the parent of its successors. */
 export function runAsParent({ topic, id, parent }: Link, run: () => Promise<void>): Promise<void> {
-  // Before Node.js 24, the first use of a storage slows all promises of the process.
-  if (parent === undefined) return run();
   const link: Link = { topic, id, parent };
   // A connection that the handler has opened keeps this context, and may serve other callers.
   return current.run(link, run).finally(() => (link.parent = undefined));

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Self, TypeVar, Unpack
+from typing import Self, Unpack
 
 from . import _outbox
 from ._base import BaseClient, BaseQueue, Batch, State, only, record_of
@@ -17,8 +17,6 @@ from ._sender import Result
 from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
 
-_T = TypeVar("_T")
-
 
 class AsyncClient(BaseClient):
     """The methods are those of `Client`, which documents them.
@@ -26,12 +24,12 @@ class AsyncClient(BaseClient):
     It connects at its first call, so it can be created before an event loop or a fork.
     """
 
-    def queue(self, name: str, *, group: str | None = None) -> "AsyncQueue":
+    def queue(self, name: str, *, group: str | None = None) -> AsyncQueue:
         return AsyncQueue(self, name, group)
 
     def start(
         self, *handles: Handle, around: Around | None = None, grace: float | timedelta = GRACE
-    ) -> "AsyncWorker":
+    ) -> AsyncWorker:
         supervisor = self._supervisor(handles, around, grace, asyncio.get_running_loop())
         supervisor.start()
         return AsyncWorker(supervisor)
@@ -71,7 +69,7 @@ class AsyncClient(BaseClient):
         self._settings.loop = asyncio.get_running_loop()
         return super()._state()
 
-    async def _call(self, call: Callable[[float], _T]) -> _T:
+    async def _call[T](self, call: Callable[[float], T]) -> T:
         began = time.monotonic()
         return await asyncio.wrap_future(self._state().async_calls.submit(partial(call, began)))
 
@@ -111,7 +109,7 @@ class AsyncQueue(BaseQueue):
         concurrency: int = 1,
         around: Around | None = None,
         grace: float | timedelta = GRACE,
-    ) -> "AsyncWorker":
+    ) -> AsyncWorker:
         handle = self._handle_group(handler, concurrency)
         return self._client.start(handle, around=around, grace=grace)
 

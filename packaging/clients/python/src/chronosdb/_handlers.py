@@ -11,7 +11,7 @@ import traceback
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 from . import _chain
 from ._errors import InvalidError
@@ -19,8 +19,8 @@ from ._job import Defer, FinalError, Job, RetryError, StopReason
 from ._records import Json
 from ._threads import spare_loop
 
-Handler: TypeAlias = Callable[[Job], object]
-Around: TypeAlias = Callable[[Job], AbstractContextManager[Any] | AbstractAsyncContextManager[Any]]
+type Handler = Callable[[Job], object]
+type Around = Callable[[Job], AbstractContextManager[Any] | AbstractAsyncContextManager[Any]]
 
 _REASON_BYTES_MAX = 2048  # what the server keeps
 

@@ -3,13 +3,13 @@
 import threading
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from ._errors import InvalidError
 from ._records import Duration, Json, decode_field, duration_text, seconds_of, time_of
 from ._values import decode
 
-StopReason: TypeAlias = Literal["lost", "cancelled", "timeout", "shutdown"]
+type StopReason = Literal["lost", "cancelled", "timeout", "shutdown"]
 
 
 class FinalError(Exception):

@@ -3,7 +3,7 @@
 import contextlib
 import inspect
 from collections.abc import Iterator, Sequence
-from typing import Any, Protocol, TypeAlias, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from ._errors import InvalidError
 from ._records import Record
@@ -38,7 +38,7 @@ class _Asyncpg(Protocol):
     async def execute(self, query: str, /, *args: Any) -> Any: ...
 
 
-AsyncTransaction: TypeAlias = Transaction | _Asyncpg
+type AsyncTransaction = Transaction | _Asyncpg
 
 
 def insert(tx: Transaction, queue: str, records: Sequence[Record]) -> None:

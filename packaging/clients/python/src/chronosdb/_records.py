@@ -7,13 +7,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from types import MappingProxyType
-from typing import Any, Literal, Self, TypeAlias, TypedDict, Unpack
+from typing import Any, Literal, Self, TypedDict, Unpack
 
 from ._errors import ChronosError, InvalidError
 from ._values import check_value, encode, value_text
 
-Json: TypeAlias = dict[str, Any]
-Duration: TypeAlias = timedelta | str
+type Json = dict[str, Any]
+type Duration = timedelta | str
 """A `timedelta`, or text with a unit, such as "90s" or "14d"."""
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
@@ -124,7 +124,7 @@ class Added:
     """A handler has added the job under its own ID, and it is dropped because that is cancelled."""
 
     @classmethod
-    def _of(cls, receipt: Json, record: "Record") -> Self:
+    def _of(cls, receipt: Json, record: Record) -> Self:
         # A duplicate of a random key means that an earlier attempt of this call has succeeded.
         is_duplicate = receipt["duplicate"] and record.has_own_key
         return cls(time_of(receipt.get("due_ms")), is_duplicate, receipt.get("cancelled", False))

@@ -8,13 +8,12 @@ import time
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from ._errors import ChronosError, InvalidError, UnavailableError
 from ._http import ATTEMPT_TIMEOUT, Http, queue_path
 from ._records import Added, Json, Record
 
-Result: TypeAlias = Added | ChronosError
+type Result = Added | ChronosError
 
 _RECORDS_MAX = 1000  # the server's limit for a request
 _BYTES_MAX = 1 << 20  # of a request with several records

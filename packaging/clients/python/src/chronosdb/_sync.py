@@ -21,13 +21,13 @@ class Client(BaseClient):
     Threads can share it, it survives a fork, and closing it is optional.
     """
 
-    def queue(self, name: str, *, group: str | None = None) -> "Queue":
+    def queue(self, name: str, *, group: str | None = None) -> Queue:
         """Names a queue. Queues with the same `group` share their workers and their settings."""
         return Queue(self, name, group)
 
     def start(
         self, *handles: Handle, around: Around | None = None, grace: float | timedelta = GRACE
-    ) -> "Worker":
+    ) -> Worker:
         """Starts a worker in the background, which the caller must close."""
         supervisor = self._supervisor(handles, around, grace, None)
         supervisor.start()
@@ -118,7 +118,7 @@ class Queue(BaseQueue):
         concurrency: int = 1,
         around: Around | None = None,
         grace: float | timedelta = GRACE,
-    ) -> "Worker":
+    ) -> Worker:
         """Is `Client.start` with one handler for all jobs of the queue's group."""
         handle = self._handle_group(handler, concurrency)
         return self._client.start(handle, around=around, grace=grace)

@@ -7,19 +7,16 @@ import queue
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Generic, TypeVar
-
-_T = TypeVar("_T")
 
 
-class PerProcess(Generic[_T]):
+class PerProcess[T]:
     """Makes a value at its first use in each process. It needs no hook, which uWSGI would skip."""
 
-    def __init__(self, make: Callable[[], _T]) -> None:
+    def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
-        self._by_pid: dict[int, _T] = {}
+        self._by_pid: dict[int, T] = {}
 
-    def get(self) -> _T:
+    def get(self) -> T:
         pid = os.getpid()
         if pid not in self._by_pid:
             for other in set(self._by_pid) - {pid}:  # A descendant may get that number again.
@@ -48,7 +45,7 @@ class Threads:
                 self._spare -= 1
             self._calls.put(call)
 
-    def submit(self, call: Callable[[], _T]) -> Future[_T]:
+    def submit[T](self, call: Callable[[], T]) -> Future[T]:
         def run() -> None:
             if result.set_running_or_notify_cancel():
                 try:
@@ -56,11 +53,11 @@ class Threads:
                 except BaseException as error:
                     result.set_exception(error)
 
-        result: Future[_T] = Future()
+        result: Future[T] = Future()
         self.run(run)
         return result
 
-    def call(self, call: Callable[[], _T], seconds: float) -> _T:
+    def call[T](self, call: Callable[[], T], seconds: float) -> T:
         """Gives a time limit to a call that has none."""
         result = self.submit(call)
         try:
