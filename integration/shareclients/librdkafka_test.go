@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// librdkafka is the version of librdkafka and of the Python package that bundles it.
-const librdkafka = "2.16.2"
+// These are the versions of librdkafka and of the Python package that bundles it.
+const librdkafka, confluentKafka = "2.16.0", "2.16.2"
 
 // TestLibrdkafka has the members of sharer.py work on a queue.
 func TestLibrdkafka(t *testing.T) {
@@ -19,7 +19,7 @@ func TestLibrdkafka(t *testing.T) {
 	}
 	dir := t.TempDir()
 	run(t, "python3", "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--no-deps",
-		"--only-binary=:all:", "--target", dir, "confluent-kafka=="+librdkafka)
+		"--only-binary=:all:", "--target", dir, "confluent-kafka=="+confluentKafka)
 	members := func(t *testing.T, addrs string) *exec.Cmd {
 		cmd := command(t, "python3", "sharer.py", addrs, queueName, librdkafka)
 		cmd.Env = append(os.Environ(), "PYTHONPATH="+dir)

@@ -69,7 +69,7 @@ func checkMembers(t *testing.T, v value) {
 	}
 	isSame := func(a, b value) bool { return a.name == b.name && bytes.Equal(a.raw, b.raw) }
 	if err != nil || !slices.EqualFunc(got, want, isSame) {
-		t.Fatalf("%s has the members %s, want %s: %v", v.raw, got, want, err)
+		t.Fatalf("%s has the members %v, want %v: %v", v.raw, got, want, err)
 	}
 	for _, member := range got {
 		checkMembers(t, member)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/snappy"
 )
 
 func TestScatter(t *testing.T) {
@@ -24,7 +24,7 @@ func TestScatter(t *testing.T) {
 	if len(after) != soon || slices.IsSorted(after) || low < 0 || high >= 2400 || high-low < 2200 {
 		t.Errorf("got the due times %v, want %d that cover 2400 ms in random order", after, soon)
 	}
-	if n := len(s2.EncodeBetter(nil, values)); n < len(values)*98/100 {
+	if n := len(snappy.Encode(nil, values)); n < len(values)*98/100 {
 		t.Errorf("%d bytes of values compress to %d", len(values), n)
 	}
 }
