@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -41,7 +42,10 @@ func offsetRecord(groupID string, k topicPartition, c *committed) coordinator.Re
 	value.Version = offsetValuePlain
 	value.Offset, value.LeaderEpoch = c.offset, c.leaderEpoch
 	value.Metadata, value.CommitTimestamp = c.metadata, int64(c.at)
+	isLong := len(c.metadata) > storedStringBytesMax
 	switch {
+	case isLong:
+		value.Version, value.TopicID, value.Metadata = offsetValueTopicID, c.topicID, ""
 	case c.expires != noExpiry:
 		value.Version = offsetValueExpiring
 		value.ExpireTimestamp = int64(c.expires)
@@ -49,10 +53,15 @@ func offsetRecord(groupID string, k topicPartition, c *committed) coordinator.Re
 		value.Version = offsetValueTopicID
 		value.TopicID = c.topicID
 	}
-	return coordinator.Record{
-		Key: offsetKey(groupID, k), Timestamp: c.at,
-		Value: value.AppendTo(make([]byte, 0, 64+len(c.metadata))),
+	encoded := value.AppendTo(make([]byte, 0, 64+len(value.Metadata)))
+	if isLong {
+		// The progress of redrives can be this long. kmsg decodes it, but would encode it as nil,
+		// which is a tombstone. It takes the place of the empty string, whose length is one byte.
+		const at = 2 + 8 + 4 // the version, the offset and the leader epoch
+		length := binary.AppendUvarint(nil, uint64(len(c.metadata))+1)
+		encoded = slices.Concat(encoded[:at], length, []byte(c.metadata), encoded[at+1:])
 	}
+	return coordinator.Record{Key: offsetKey(groupID, k), Timestamp: c.at, Value: encoded}
 }
 
 func metadataKey(groupID string) []byte {

@@ -3,6 +3,7 @@ package groups
 import (
 	"bytes"
 	"encoding/hex"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,6 +20,8 @@ func TestRecordBytes(t *testing.T) {
 	expiring, withID := plain, plain
 	expiring.expires = 9
 	withID.topicID = TopicID{15: 1}
+	long := withID
+	long.metadata = strings.Repeat("m", 32_768)
 	const key = "0001" + "0001" + "67" + "0002" + "6162" + "00000003"
 	tests := map[string]struct {
 		c         committed
@@ -30,6 +33,8 @@ func TestRecordBytes(t *testing.T) {
 			"0000000000000007" + "0000000000000009"},
 		"topic id": {withID, "0004" + "0000000000000005" + "00000002" + "02" + "6d" +
 			"0000000000000007" + "01" + "00" + "10" + "00000000000000000000000000000001"},
+		"long metadata": {long, "0004" + "0000000000000005" + "00000002" + "818002" +
+			strings.Repeat("6d", 32_768) + "0000000000000007" + "01" + "00" + "10" + "00000000000000000000000000000001"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

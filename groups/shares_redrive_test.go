@@ -79,3 +79,20 @@ func TestARedriveSkipsNoDeadLetterThatReusesALostOffset(t *testing.T) {
 		}
 	})
 }
+
+func TestProgressThatIsLongerThanAKafkaStringSurvivesARestart(t *testing.T) {
+	withShareHarness(t, nil, func(w *shareHarness) {
+		w.shares("a", 0, "orders")
+		var sparse []deadletter.Offsets
+		for i := range batch.Offset(30_000) {
+			sparse = append(sparse, deadletter.Range(10+2*i, 11+2*i))
+		}
+		done := deadletter.Union(sparse...)
+		wantErr(w.T, w.changeRedrives(deadletter.Change{Done: done, MayBeLarge: true}).Get(), nil)
+		w.Restart()
+		all, err := w.C.Redrives("g", "orders", TopicID(ordersAt(0).Topic))
+		if err != nil || fmt.Sprint(all[0].Done) != fmt.Sprint(done) {
+			t.Errorf("%.80v, %v", fmt.Sprint(all), err)
+		}
+	})
+}
