@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"fmt"
 	"maps"
 	"strings"
 	"testing"
@@ -365,6 +366,22 @@ func TestDescribeBroker(t *testing.T) {
 		if !ok || got.ReadOnly == (isDefault && !hours) || got.IsSensitive || got.Documentation == nil ||
 			(got.Value == nil) != (want == "") || got.Value != nil && *got.Value != want {
 			t.Errorf("%s: %+v, want %q", name, got, want)
+		}
+	}
+}
+
+func TestAppendCannotOutgrowAString(t *testing.T) {
+	b := newFixture(t)
+	b.topic("t", 1)
+	for broker, want := range []int16{0, kerr.InvalidConfig.Code} {
+		var items []string
+		for partition := range 3000 {
+			items = append(items, fmt.Sprintf("%d:%d", partition, broker+1))
+		}
+		out := b.alter(kmsg.ConfigResourceTypeTopic, "t", false,
+			change{Name: "leader.replication.throttled.replicas", Op: opAppend, Value: new(strings.Join(items, ","))})
+		if out.ErrorCode != want {
+			t.Errorf("append %d: %.300s", broker+1, asJSON(out))
 		}
 	}
 }

@@ -262,3 +262,15 @@ func TestAResponseThatCannotBeEncodedIsAnError(t *testing.T) {
 		}
 	}
 }
+
+func TestALongRemoteStateFitsIntoAResponse(t *testing.T) {
+	value, got := strings.Repeat("0123456789", 10_000), ""
+	r := &kmsg.DescribeConfigsResponse{Resources: make([]kmsg.DescribeConfigsResponseResource, 1)}
+	for _, e := range remoteEntries([]byte(value)) {
+		c := e.encode(&kmsg.DescribeConfigsRequest{})
+		r.Resources[0].Configs, got = append(r.Resources[0].Configs, c), got+*c.Value
+	}
+	if _, err := appendResponse(nil, r); err != nil || got != value {
+		t.Errorf("%d of %d bytes: %v", len(got), len(value), err)
+	}
+}

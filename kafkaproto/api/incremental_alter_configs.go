@@ -86,6 +86,10 @@ func (o configOp) changeList(current map[string]string) (*string, error) {
 		}
 	}
 	value := strings.Join(items, ",")
+	if len(value) > stringBytesMax {
+		return nil, refusef(kerr.InvalidConfig,
+			"The value of %s would have %d bytes, but the limit is %d.", o.name, len(value), stringBytesMax)
+	}
 	return &value, nil
 }
 

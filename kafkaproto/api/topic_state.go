@@ -56,15 +56,21 @@ func (s *Service) topicState(c *call, topic string, names []string) []configEntr
 
 // remoteState needs the permission of DescribeLogDirs, because it has sizes and can name the store.
 func (s *Service) remoteState(c *call, topic string, names []string) []configEntry {
-	const flexibleVersion = 4 // Earlier versions limit a value to 32 KiB.
-	if !slices.Contains(names, metadata.StateRemote) || c.Version < flexibleVersion ||
-		!c.may(acl.Describe, acl.OfCluster()) {
+	if !slices.Contains(names, metadata.StateRemote) || !c.may(acl.Describe, acl.OfCluster()) {
 		return nil
 	}
 	value, _ := json.Marshal(s.o.Replicas.RemoteReports(topic)) // It has only numbers and strings.
-	return []configEntry{{
-		name: metadata.StateRemote, value: string(value), kind: metadata.ConfigString,
-		doc:    "The sizes and uploads of the tiered partitions that this broker leads.",
-		source: kmsg.ConfigSourceDefaultConfig, readOnly: true,
-	}}
+	return remoteEntries(value)
+}
+
+// remoteEntries repeats the entry, because the reports of 200 partitions can fill a string.
+func remoteEntries(value []byte) (all []configEntry) {
+	for part := range slices.Chunk(value, stringBytesMax) {
+		all = append(all, configEntry{
+			name: metadata.StateRemote, value: string(part), kind: metadata.ConfigString,
+			doc:    "The sizes and uploads of the tiered partitions that this broker leads.",
+			source: kmsg.ConfigSourceDefaultConfig, readOnly: true,
+		})
+	}
+	return all
 }

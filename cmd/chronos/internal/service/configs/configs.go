@@ -75,7 +75,8 @@ func (q Query) Describe(
 		step := "read the configs of " + nouns[q.Kind]
 		one.Err = service.Refused(step, one.Name, r.ErrorCode, r.ErrorMessage)
 		for _, c := range r.Configs {
-			one.Configs[c.Name] = Config{c, *cmp.Or(c.Value, new("")), c.Source == own}
+			text := one.Configs[c.Name].Text + *cmp.Or(c.Value, new("")) // A long value has several entries.
+			one.Configs[c.Name] = Config{c, text, c.Source == own}
 		}
 		all = append(all, one)
 	}
