@@ -39,6 +39,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Install the languages for which Debian is too old
+        run: |
+          micromamba create --yes --quiet --prefix /opt/languages --channel conda-forge python=3.15 pip openjdk=25 maven
+          echo /opt/languages/bin >>"$GITHUB_PATH"
       - uses: actions/cache@v5
         with:
           path: |

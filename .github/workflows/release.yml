@@ -21,7 +21,13 @@ jobs:
           go-version: "1.27"
           check-latest: true
           cache: false # A release uses nothing that another run has built.
-      - run: make release # The runner has Helm, Python and npm.
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - run: make release # The runner has Helm.
         env:
           TAG: ${{ github.ref_name }}
       - uses: actions/upload-artifact@v4
