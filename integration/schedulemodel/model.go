@@ -169,7 +169,7 @@ func (k *Model) Append(b *Batch, m Moment) error {
 	return nil
 }
 
-// Repeated records that the server has seen an accepted batch more than once.
+// Repeated records that the server sees a batch more than once.
 func (k *Model) Repeated(b *Batch) {
 	for _, r := range b.Records {
 		if current := k.byScheduleID[r.ID]; r.recurs() && current != nil && current.recurs() {

@@ -313,7 +313,8 @@ func (p *planner) offerSchedule(i int32, u *put) error {
 	isRepeated := false
 	ack, err := p.appendStepping(part, u.raw, u.writer.origin, func() {
 		isRepeated = true
-		p.grow() // The batch cannot cancel or replace records that are delivered while it waits.
+		p.models[i].Repeated(u.b) // The abandoned attempt may have held the records that it edits.
+		p.grow()                  // The batch cannot cancel or replace records that are delivered while it waits.
 		try()
 	})
 	try()
