@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const chainPartitions = 6
@@ -54,7 +54,7 @@ func cancellationOf(id string, partition int) string {
 }
 
 func TestACancellationEndsAChain(t *testing.T) {
-	seeds.Long(t)
+	testenv.Slow(t)
 	for name, count := range map[string]int{"single node": 1, "cluster": 3} {
 		t.Run(name, func(t *testing.T) {
 			first := startInnerBrokers(t, count)[0].config

@@ -21,6 +21,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -35,7 +36,7 @@ const (
 // that applies the operations in acknowledgement order. Brokers restart in the middle of
 // transactions.
 func TestOperationsOnOneIDKeepTheirOrder(t *testing.T) {
-	seeds.Long(t)
+	testenv.Slow(t)
 	for name, brokers := range map[string]int{"single node": 1, "cluster": 3} {
 		t.Run(name, func(t *testing.T) {
 			h := newOrderHistory(t, brokers, seeds.New(t))

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // largeGroups sends group requests of several megabytes.
@@ -35,7 +35,7 @@ var (
 // TestLargeGroupRequests checks that what requests above 1 MiB store survives the restart of a single
 // node, and the loss of each broker of a cluster.
 func TestLargeGroupRequests(t *testing.T) {
-	seeds.Long(t)
+	testenv.Slow(t)
 	for _, count := range []int{1, 3} {
 		t.Run(fmt.Sprint(count, " brokers"), func(t *testing.T) {
 			brokers := startInnerBrokers(t, count, "--group-initial-rebalance-delay=0s",

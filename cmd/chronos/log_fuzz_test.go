@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -94,7 +95,7 @@ func mangleBatch(rng *rand.Rand, p []byte) []byte {
 // TestLogCommandsOnMangledFiles checks that log dump terminates, uses bounded memory and prints
 // valid JSON with -o json, whatever a file contains.
 func TestLogCommandsOnMangledFiles(t *testing.T) {
-	seeds.Long(t)
+	testenv.Slow(t)
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

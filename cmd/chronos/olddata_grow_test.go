@@ -18,7 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
-	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -30,7 +30,7 @@ const lastSingle = "testdata/data-65959b8.tar.zst"
 // killed. The brokers' clocks continue from the time when the single node stopped, because its open
 // transactions and message IDs have long expired in real time.
 func TestOldDataGrows(t *testing.T) {
-	seeds.Long(t)
+	testenv.Slow(t)
 	for name, isKilled := range map[string]bool{"three brokers": false, "the first is killed": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -23,7 +23,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
-	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -48,7 +48,7 @@ const unreplayedFormat = 7
 // Each archive in testdata is named after the commit that wrote it. After a format change, add an
 // archive with TestWriteOldData and keep the existing ones.
 func TestOldData(t *testing.T) {
-	seeds.Long(t)
+	testenv.Slow(t)
 	files, err := filepath.Glob(filepath.Join("testdata", "data-*.tar.zst"))
 	if err != nil || len(files) == 0 {
 		t.Fatal("there is no old data directory: ", err)
