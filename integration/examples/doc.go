@@ -3,5 +3,5 @@
 // A line "..." of the page stands for any lines. The HTTP workers also run against failing brokers.
 // It also checks the types of the programs, and that the page quotes the current source.
 //
-// The tests need a JDK, Maven, python3-venv and npm.
+// The tests need JDK 25, Maven, Python 3.15 and Node.js 26.
 package examples
