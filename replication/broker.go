@@ -174,6 +174,15 @@ func (h *host) Siblings(id metadata.TopicID, g metadata.ReplicaGroupID) (*partit
 	return nil, len(slots)
 }
 
+// hasForcedRecovery reports whether a Raft group may have gone back to older logs, and so have IDs
+// that the directories lack. Linking the siblings again resets those.
+func hasForcedRecovery(old, image *metadata.Image) bool {
+	return slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
+		was := old.ReplicaGroup(g.ID)
+		return was != nil && was.AdoptTerm != g.AdoptTerm
+	})
+}
+
 // ApplyImage implements cluster.Host.
 func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 	h.noteMetadata()
@@ -181,7 +190,8 @@ func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 	h.incoming.Follow(image.Incoming())
 	old := h.Image()
 	isAll = isAll || !maps.Equal(old.Defaults(), image.Defaults()) ||
-		!maps.Equal(old.InheritedDefaults(), image.InheritedDefaults()) || old.Level() != image.Level()
+		!maps.Equal(old.InheritedDefaults(), image.InheritedDefaults()) || old.Level() != image.Level() ||
+		hasForcedRecovery(old, image)
 	var topics []*metadata.Topic
 	for t := range image.EachTopic() {
 		if isAll || old.TopicByID(t.ID) != t {

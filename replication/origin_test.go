@@ -12,6 +12,8 @@ import (
 // emptyRemote stands for other Raft groups that have no IDs.
 type emptyRemote struct{ partition.RemotePartitions }
 
+func (emptyRemote) ForgetDirectory() {}
+
 func (emptyRemote) Exists() bool { return true }
 
 func (emptyRemote) Lookup(context.Context, *recordid.Lookup) ([]*recordid.LookupResult, error) {

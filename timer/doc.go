@@ -87,6 +87,7 @@
 //	settle.go, delivery_scan.go          settlements, and finding deliveries in the log
 //	cleaning.go, relocate.go, erase.go   reclaiming space in the staging log
 //	pending.go, ids.go, update_index.go  queries
+//	list_ids.go                          all IDs, for the directories of a cluster
 //	history_*.go                         the events of schedule IDs; see package history
 //	operator.go, metrics.go              outcomes of operator commands, and statistics
 //	invariants.go                        the assertions after each step

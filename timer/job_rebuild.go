@@ -94,9 +94,11 @@ func (r *jobReader) scan(l *log.Log, from, to Offset, add func(batch.Batch) erro
 	})
 }
 
-// addDelivered adds the IDs of deliveries and of redriven jobs. Older releases do not mark the
-// deliveries that have IDs, so it decodes them all.
-func (r *jobReader) addDelivered(b batch.Batch) error {
+func (r *jobReader) addDelivered(b batch.Batch) error { return eachJobID(b, r.add) }
+
+// eachJobID visits the IDs of deliveries and of redriven jobs, which may be empty. Older releases
+// do not mark the deliveries that have IDs, so it decodes them all.
+func eachJobID(b batch.Batch, visit func(id []byte)) error {
 	if !b.IsDelivery() && !b.HasJobOptions() || b.Count() == 0 {
 		return nil
 	}
@@ -106,7 +108,7 @@ func (r *jobReader) addDelivered(b batch.Batch) error {
 	for ok := err == nil; ok; {
 		var record batch.Record
 		if record, ok, err = reader.Next(); ok {
-			r.add(batch.ReadJobOptions(record).Name)
+			visit(batch.ReadJobOptions(record).Name)
 		}
 	}
 	return err

@@ -155,12 +155,25 @@ func (q *VoidQuery) idsToPin(s *timer.Schedule) (ids []string) {
 	return ids
 }
 
+// pin returns VoidJobs.Next.
+func (q *VoidQuery) pin(ctx context.Context, p *partition.Partition) (entry.Position, error) {
+	ids := q.idsToPin(p.Schedule())
+	if !q.KeepsPins { // Otherwise the floor has dead letters without pins, and nothing is listed.
+		release, err := p.LockUnpinned(ctx, ids)
+		if err != nil {
+			return entry.Position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
+		}
+		defer release()
+	}
+	return p.PinJobs(ctx, ids)
+}
+
 func (n *Node) handleVoid(
 	ctx context.Context, group string, q *VoidQuery,
 ) (found VoidJobs, _ error) {
 	p, err := n.Leading(q.Partition)
 	if err == nil && q.Pins {
-		found.Next, err = p.PinJobs(ctx, q.idsToPin(p.Schedule()))
+		found.Next, err = q.pin(ctx, p)
 	}
 	for i := 0; i < len(q.Jobs) && err == nil; i++ {
 		var c entry.Cutoffs

@@ -166,18 +166,14 @@ type trailCursor struct {
 // job would otherwise get a row from its own record.
 func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 	r.ids, r.jobs, r.next = idfilter.New(int64(r.to-from)*recallSparseness), 0, from
-	var cursors []*trailCursor
-	for _, key := range r.trails {
-		var end timer.TrailPage
-		err := r.retry(ctx, func() (err error) {
-			end, err = r.ask(ctx, key, nil)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		cursors = append(cursors,
-			&trailCursor{of: key, TrailQuery: timer.TrailQuery{To: end.Next, For: r.index}})
+	// The first pass resets all directories, so that each operation after the second one's ends reaches
+	// this partition.
+	if _, err := r.openTrails(ctx); err != nil {
+		return err
+	}
+	cursors, err := r.openTrails(ctx)
+	if err != nil {
+		return err
 	}
 	for len(cursors) > 0 {
 		c := slices.MinFunc(cursors,
@@ -191,6 +187,23 @@ func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 		r.next = r.to
 	}
 	return nil
+}
+
+// openTrails returns a cursor for each trail, up to its present end.
+func (r *recaller) openTrails(ctx context.Context) (cursors []*trailCursor, _ error) {
+	for _, key := range r.trails {
+		var end timer.TrailPage
+		err := r.retry(ctx, func() (err error) {
+			end, err = r.ask(ctx, key, nil)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		cursors = append(cursors,
+			&trailCursor{of: key, TrailQuery: timer.TrailQuery{To: end.Next, For: r.index}})
+	}
+	return cursors, nil
 }
 
 // retry repeats a step that fails, because a new recall would begin at the first page. Before that

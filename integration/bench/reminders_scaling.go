@@ -232,12 +232,11 @@ func (b *bench) measurePaces(ctx context.Context, t *target, callers pacedCaller
 	// 250 ms, and index it a second later.
 	const pause = 1250 * time.Millisecond
 	length := b.length() * 3 / 5
-	// The warm-up opens the connections, and the files of every partition.
+	// The warm-up opens the connections and the files of every partition, and fills the directories.
 	const warmUp = 400 * time.Millisecond
-	for _, kind := range []idKind{withScheduleIDs, withoutIDs} {
-		if err := callers.call(ctx, paces[0], kind, warmUp); err != nil {
-			return err
-		}
+	if err := cmp.Or(callers.call(ctx, paces[0], withScheduleIDs, max(warmUp, b.length()/3)),
+		callers.call(ctx, paces[0], withoutIDs, warmUp)); err != nil {
+		return err
 	}
 	var rests []float64
 	rest := func() error {

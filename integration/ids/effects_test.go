@@ -68,6 +68,9 @@ func (all *tally) addFeatures(r *run) {
 		all.addDeployments(r)
 	}
 	all.addRecalls(r)
+	if r.has(directories) && r.directoryHits != nil {
+		all.add(effect{directories, ""}, int(r.directoryHits.Load()))
+	}
 }
 
 func count[T any](all []T, matches func(T) bool) (n int) {

@@ -60,6 +60,7 @@ const (
 	offline      feature = "offline" // The topic has one replica, and lacks a partition for a while.
 	plainRecords feature = "plain-records"
 	pauses       feature = "pauses"
+	directories  feature = "directories" // Simulated brokers look up IDs as a large cluster does.
 )
 
 // chances gives the percentage of the seeds that have each feature.
@@ -102,6 +103,7 @@ var chances = []struct {
 	{offline, 25},
 	{plainRecords, 25},
 	{pauses, 25},
+	{directories, 50},
 }
 
 type features []feature
@@ -113,6 +115,7 @@ const seedBlock = 4
 // needs lists the features that another one brings with it.
 var needs = map[feature]features{
 	moves:        {replicated},
+	directories:  {replicated},
 	resets:       {twoGroups},
 	cleanup:      {deadLetters},
 	backlog:      {twoGroups},

@@ -64,7 +64,8 @@ type site struct {
 	// skewMax bounds the difference between the clocks of two brokers.
 	skewMax time.Duration
 	// paths counts what no client can see. Only a simulation has it.
-	paths *timer.Paths
+	paths         *timer.Paths
+	directoryHits *atomic.Int64
 	// hasForgotten is set only in a simulation whose leaders forget every job that no queue needs.
 	hasForgotten func(oldJob) bool
 }

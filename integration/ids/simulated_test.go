@@ -62,15 +62,16 @@ func TestSimulatedQueues(t *testing.T) {
 // mutexes while they wait for a quorum, and a second goroutine that wants one would stop the time of testing/synctest.
 type simulation struct {
 	*run
-	ctx        context.Context
-	cancel     context.CancelFunc
-	running    sync.WaitGroup
-	machines   []*machine
-	listeners  sync.Map // of *listener, by address
-	store      tiertest.Store
-	latencyMax time.Duration
-	cleanings  atomic.Int64 // of staging logs
-	paths      timer.Paths
+	ctx           context.Context
+	cancel        context.CancelFunc
+	running       sync.WaitGroup
+	machines      []*machine
+	listeners     sync.Map // of *listener, by address
+	store         tiertest.Store
+	latencyMax    time.Duration
+	cleanings     atomic.Int64 // of staging logs
+	paths         timer.Paths
+	directoryHits atomic.Int64
 }
 
 type machine struct {
@@ -101,6 +102,7 @@ func simulate(r *run) *simulation {
 	s := &simulation{run: r, latencyMax: []time.Duration{1, 3, 10}[rng.IntN(3)] * time.Millisecond}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	r.site = site{dial: s.dial, disturb: s.causeFault, restart: s.stopAndStart, paddingBytes: 900, paths: &s.paths}
+	r.directoryHits = &s.directoryHits
 	if s.isForgetful() {
 		r.hasForgotten = s.leaderHasForgotten
 	}
@@ -209,6 +211,9 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 	*hook[cluster.Network](&o, "peerNetwork") = p
 	*hook[func(*replication.Options)](&o, "tuneStorage") = func(o *replication.Options) {
 		p.broker.Store(o.Broker)
+		if s.has(directories) {
+			o.Broker.ForceDirectories(&s.directoryHits)
+		}
 		o.SegmentBytes, o.JournalBytes, o.DiskReserve, o.WheelSize = 16<<10, 2<<20, 1<<20, 512
 		o.CompactionMapBytes = 64 << 10
 		o.ScheduleLimits = timer.DefaultLimits()

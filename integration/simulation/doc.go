@@ -86,6 +86,9 @@
 // transactions that span them. It checks the leader epochs of each partition. TestFewRegroups runs
 // fixed seeds, and TestRegroups runs random seeds (-regroup.seeds).
 //
+// In a third of the seeds from 1000 on, a fleet looks up IDs through directories, as a cluster of
+// six brokers does. directory_test.go has fixed ones, and short histories.
+//
 // The mover (whole_cluster_mover_test.go) gives Raft groups random new members, cancels and
 // redirects those changes, and drains and removes brokers, under the same crashes and network
 // faults. TestFewMemberChanges runs fixed seeds, and TestMemberChanges runs random seeds

@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -34,12 +35,14 @@ type fleet struct {
 	// Until isFounded, a broker without seeds has its own address as --peers.
 	isFounded bool
 
-	seed     uint64
-	rng      *rand.Rand
-	now      time.Time // the true time
-	machines []*machine
-	limits   brokers.Limits
-	network  []frame
+	seed            uint64
+	rng             *rand.Rand
+	now             time.Time // the true time
+	machines        []*machine
+	limits          brokers.Limits
+	usesDirectories bool
+	directoryHits   atomic.Int64
+	network         []frame
 	// drops reports whether to drop a frame. isLossy additionally drops, delays and duplicates random
 	// frames.
 	drops   func(f *frame) bool
@@ -119,7 +122,7 @@ func newFleet(seed uint64) *fleet {
 	core, logs := observer.New(zap.InfoLevel)
 	f := &fleet{
 		rng: rand.New(rand.NewPCG(seed, 7)), now: time.UnixMilli(1_700_000_000_000), logger: zap.New(core), logs: logs,
-		totals: totals{}, seed: seed,
+		totals: totals{}, seed: seed, usesDirectories: usesDirectories(seed),
 	}
 	f.limits = brokers.Limits{
 		MarkBytes: oneOf(f.rng, 2<<10, 16<<10, 0), MessageBytes: 8 << 10,
@@ -166,6 +169,7 @@ func (f *fleet) run(history func()) (err error) {
 		err = fmt.Errorf("%w\n%s\n%s", err, strings.Join(f.trace[max(0, len(f.trace)-*fleetTrace):], "\n"), f.describe())
 	}()
 	history()
+	f.totals[directoryHits] = f.directoryHits.Load()
 	for _, m := range f.machines {
 		f.end(m)
 	}
@@ -262,6 +266,9 @@ func (f *fleet) start(m *machine) {
 			o.Peers = map[int32]string{o.Node: o.PeerAddr}
 		}
 		m.broker = brokers.New(o)
+		if f.usesDirectories {
+			m.broker.ForceDirectories(&f.directoryHits)
+		}
 	}
 	m.options.Broker = m.broker
 	if f.driver != nil {

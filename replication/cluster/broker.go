@@ -44,6 +44,9 @@ type Broker struct {
 	peers  *Peers
 	rounds rounds
 
+	listings      atomic.Int32                 // in progress
+	directoryHits atomic.Pointer[atomic.Int64] // nil except in a simulation
+
 	contacts contacts
 	pace     heartbeatPace
 	speed    speed

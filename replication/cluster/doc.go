@@ -63,7 +63,8 @@
 //
 //   - Lifecycle: broker.go, options.go, identity.go, loop.go.
 //   - Joining and addresses: join.go, register.go, address.go, address_conflict.go, foreign.go.
-//   - Transport: frame.go, commit_delay.go, heartbeat.go, rpc.go, peers.go, remote.go, validate.go.
+//   - Transport: frame.go, commit_delay.go, heartbeat.go, rpc.go, peers.go, validate.go.
+//   - Record IDs: remote.go, lookup_*.go, directory*.go.
 //   - Metadata: metadata_member.go, change.go, reconcile.go, maintain.go.
 //   - Raft groups: runner.go, member.go, torn_write.go.
 //   - Hung and full disks: stall.go, disk_level.go.

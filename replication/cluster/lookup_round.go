@@ -18,7 +18,7 @@ import (
 // and topics that have collected for a broker. Its response has the results of all Raft groups that
 // the broker leads, and the standings of its members, from which the caller confirms the leaders. A
 // round never waits for a lock or a commit. What it leaves open is asked of each Raft group
-// separately: see remote.Lookup.
+// separately: see remote.askSeparately.
 
 const (
 	// roundBytesMax is the size at which a round is sent without lingering.
@@ -83,22 +83,79 @@ type share struct {
 	index int
 }
 
-// join adds an encoded lookup to the next round for each of the brokers. The caller must then call
-// leave.
-func (rs *rounds) join(nodes []int32, lookup []byte) []share {
-	shares, mu := make([]share, len(nodes)), &rs.mu
+// roundPart has the lookups of one batch for one broker. encoded may have their encoding.
+type roundPart struct {
+	node    int32
+	lookups []topicLookup
+	encoded []byte
+}
+
+// roundPlan has a part for each broker that a batch asks. The first is for the local one.
+type roundPlan []roundPart
+
+func (plan roundPlan) index(node int32) int {
+	return slices.IndexFunc(plan, func(p roundPart) bool { return p.node == node })
+}
+
+// partFor returns the index of a broker's part, and adds one if there is none.
+func (plan *roundPlan) partFor(node int32) int {
+	if i := plan.index(node); i >= 0 {
+		return i
+	}
+	*plan = append(*plan, roundPart{node: node})
+	return len(*plan) - 1
+}
+
+// roundReply is the outcome of a roundPart. first is the place of its lookups in the round.
+// response is nil after an error, and if the broker has refused the round.
+type roundReply struct {
+	response *roundResponse
+	first    int
+	err      error
+}
+
+func (r roundReply) standing(id metadata.ReplicaGroupID) (s raftgroup.Standing) {
+	if r.response != nil {
+		s = r.response.Standings[id]
+	}
+	return s
+}
+
+// exchange returns a reply for each part.
+func (rs *rounds) exchange(ctx context.Context, plan roundPlan) []roundReply {
+	shares := rs.join(plan[1:])
+	defer rs.leave()
+	replies := make([]roundReply, len(plan))
+	replies[0].response = rs.b.respondTo(plan[0].lookups)
+	for i, s := range shares {
+		response, err := rs.wait(ctx, s.round)
+		replies[1+i] = roundReply{response, s.index, err}
+	}
+	return replies
+}
+
+// join adds each part to the next round for its broker. The caller must then call leave.
+func (rs *rounds) join(parts []roundPart) []share {
+	for i := range parts {
+		if p := &parts[i]; p.encoded == nil {
+			for _, q := range p.lookups {
+				p.encoded = q.appendTo(p.encoded)
+			}
+		}
+	}
+	shares, mu := make([]share, len(parts)), &rs.mu
 	mu.Lock()
 	mu.lookups++
 	mu.joined++
 	isDue := max(mu.lookups, mu.sent) < crowdMin
-	for i, node := range nodes {
-		r := mu.next[node]
+	for i, p := range parts {
+		r := mu.next[p.node]
 		if r == nil {
-			r = &round{call: roundMethod.newCall(rs.b, node)}
-			mu.next[node] = r
+			r = &round{call: roundMethod.newCall(rs.b, p.node)}
+			mu.next[p.node] = r
 		}
-		shares[i], r.request.Data = share{r, r.lookups}, append(r.request.Data, lookup...)
-		r.lookups++
+		shares[i], r.request.Data = share{r, r.lookups}, append(r.request.Data, p.encoded...)
+		r.lookups += len(p.lookups)
 		isDue = isDue || len(r.request.Data) >= roundBytesMax
 	}
 	lingers, linger := !isDue && !mu.isLingering, mu.trips.linger()
@@ -160,32 +217,36 @@ func (rs *rounds) wait(ctx context.Context, r *round) (*roundResponse, error) {
 	return r.response, nil
 }
 
-// lookUpInRounds returns a result for each of r.others. It is nil for a Raft group that could not
+// askAllInRounds returns a result for each of r.others. It is nil for a Raft group that could not
 // respond at once, or whose leader is not confirmed.
-func (r *remote) lookUpInRounds(
+func (r *remote) askAllInRounds(
 	ctx context.Context, l *recordid.Lookup,
 ) ([]*recordid.LookupResult, error) {
-	q := topicLookup{r.topic.ID, len(r.topic.Partitions), r.others, l}
-	v, nodes := r.b.View(), append(make([]int32, 0, 8), r.b.o.Node)
+	v, plan := r.b.View(), append(make(roundPlan, 0, 8), roundPart{node: r.b.o.Node})
 	for _, id := range r.others {
-		if node := v.Leadership(id).Node; node != topology.NoNode && !slices.Contains(nodes, node) {
-			nodes = append(nodes, node)
+		if node := v.Leadership(id).Node; node != topology.NoNode {
+			plan.partFor(node)
 		}
 	}
-	shares := r.b.rounds.join(nodes[1:], q.appendTo(nil))
-	defer r.b.rounds.leave()
-	responses := append(make([]*roundResponse, 0, len(nodes)), r.b.respondTo([]topicLookup{q}))
-	indexes := make([]int, 1, len(nodes))
-	for _, s := range shares {
-		response, err := r.b.rounds.wait(ctx, s.round)
-		if err != nil {
-			return nil, err
+	lookups := []topicLookup{r.lookupIn(l, r.others...)}
+	encoded := lookups[0].appendTo(nil)
+	for i := range plan {
+		plan[i].lookups, plan[i].encoded = lookups, encoded
+	}
+	responses, indexes := make([]*roundResponse, 0, len(plan)), make([]int, 0, len(plan))
+	for _, reply := range r.b.rounds.exchange(ctx, plan) {
+		if reply.err != nil {
+			return nil, reply.err
 		}
-		if response != nil {
-			responses, indexes = append(responses, response), append(indexes, s.index)
+		if reply.response != nil {
+			responses, indexes = append(responses, reply.response), append(indexes, reply.first)
 		}
 	}
 	return confirmedResults(r.others, responses, indexes), nil
+}
+
+func (r *remote) lookupIn(l *recordid.Lookup, groups ...metadata.ReplicaGroupID) topicLookup {
+	return topicLookup{r.topic.ID, len(r.topic.Partitions), groups, l}
 }
 
 // confirmedResults returns for each Raft group the result of its confirmed leader, or nil. indexes
@@ -233,9 +294,11 @@ func (b *Broker) respondTo(lookups []topicLookup) *roundResponse {
 func (b *Broker) tryLookup(
 	q topicLookup, id metadata.ReplicaGroupID, term raftgroup.Term,
 ) *recordid.LookupResult {
-	siblings, err := b.siblingsOf(q.topic, q.partitions, id)
+	siblings, r, err := b.siblingsOf(q.topic, q.partitions, id)
 	if err != nil {
 		return nil
 	}
-	return siblings.TryLookup(q.lookup, term)
+	return r.respond(q.lookup, func(l *recordid.Lookup) *recordid.LookupResult {
+		return siblings.TryLookup(l, term)
+	})
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -65,13 +67,8 @@ var (
 
 // serveRemote registers the RPCs that partitions in other Raft groups call.
 func (b *Broker) serveRemote() {
-	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*recordid.LookupResult, error) {
-		siblings, err := b.siblingsOf(q.Topic, q.Partitions, q.To)
-		if err != nil || q.Lookup == nil {
-			return nil, cmp.Or(err, errors.New("the request has no lookup"))
-		}
-		return siblings.HandleLookup(ctx, q.Lookup, q.From < q.To)
-	})
+	lookupMethod.Serve(b, b.handleLookup)
+	b.serveListings()
 	roundMethod.Serve(b, func(_ context.Context, q *Bulk) (*roundResponse, error) {
 		lookups, err := decodeLookups(q.Data)
 		return b.respondTo(lookups), err
@@ -99,20 +96,57 @@ func (b *Broker) serveRemote() {
 	})
 }
 
-// siblingsOf returns a topic's partitions in one Raft group, for a lookup whose sender knows the
-// given number of partitions.
+func (b *Broker) handleLookup(
+	ctx context.Context, q *lookupRequest,
+) (*recordid.LookupResult, error) {
+	siblings, r, err := b.siblingsOf(q.Topic, q.Partitions, q.To)
+	if err != nil || q.Lookup == nil {
+		return nil, cmp.Or(err, errors.New("the request has no lookup"))
+	}
+	found := r.respond(q.Lookup, func(l *recordid.Lookup) (found *recordid.LookupResult) {
+		if found, err = siblings.HandleLookup(ctx, l, q.From < q.To); err != nil {
+			return nil
+		}
+		return found
+	})
+	return found, err
+}
+
+// respond serves a lookup of another Raft group. lookUp returns nil if it fails.
+func (r *remote) respond(
+	l *recordid.Lookup, lookUp func(*recordid.Lookup) *recordid.LookupResult,
+) *recordid.LookupResult {
+	if l.LockMode == recordid.CheckLocks {
+		r.directory.Reset() // It misses these IDs.
+	}
+	if l.LockMode != recordid.Register {
+		return lookUp(l)
+	}
+	if lookUp(partition.EmptyLookup()) == nil {
+		return nil
+	}
+	return r.register(l)
+}
+
+// siblingsOf returns a topic's partitions in one Raft group and their access to the others, for a
+// lookup whose sender knows the given number of partitions.
 func (b *Broker) siblingsOf(
 	topic metadata.TopicID, partitions int, id metadata.ReplicaGroupID,
-) (*partition.Siblings, error) {
+) (*partition.Siblings, *remote, error) {
 	siblings, known := b.host.Siblings(topic, id)
 	if b.Member(id) == nil { // A regroup may have replaced the Raft group.
-		return nil, fmt.Errorf("this broker has no member of replica group %d", id)
+		return nil, nil, fmt.Errorf("this broker has no member of replica group %d", id)
 	}
-	if siblings == nil || known != partitions {
-		return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
-			known, partitions)
+	var r *remote
+	if siblings != nil {
+		r, _ = siblings.Remote().(*remote)
 	}
-	return siblings, nil
+	// The siblings learn of added partitions before the host publishes them.
+	if r == nil || known != partitions || len(r.topic.Partitions) != partitions {
+		return nil, nil, fmt.Errorf(
+			"this broker knows %d partitions of the topic, but the caller knows %d", known, partitions)
+	}
+	return siblings, r, nil
 }
 
 // LeaderPartition returns a partition that this broker leads, or an error.
@@ -131,6 +165,12 @@ type remote struct {
 	topic  *metadata.Topic
 	local  metadata.ReplicaGroupID
 	others []metadata.ReplicaGroupID
+
+	directory *recordid.Directory
+	marks     recordid.KnownMarks
+	// Whoever sets isListing owns listAgainAt.
+	isListing   atomic.Bool
+	listAgainAt time.Duration
 }
 
 // Remote returns access to the partitions of t that are outside the given Raft group.
@@ -141,8 +181,11 @@ func (b *Broker) Remote(
 	for i := range t.Partitions {
 		others[t.Partitions[i].Group] = true
 	}
+	directory := recordid.NewDirectory(slices.Sorted(maps.Keys(others)))
 	delete(others, local)
-	return &remote{b, t, local, slices.Sorted(maps.Keys(others))}
+	return &remote{
+		b: b, topic: t, local: local, others: slices.Sorted(maps.Keys(others)), directory: directory,
+	}
 }
 
 // Has implements partition.RemotePartitions.
@@ -153,21 +196,48 @@ func (r *remote) Has(index int32) bool {
 // Exists implements partition.RemotePartitions.
 func (r *remote) Exists() bool { return len(r.others) > 0 }
 
-// Lookup implements partition.RemotePartitions. A Raft group for which the rounds give no result
-// gets an RPC of its own, which may wait, and in which the leader confirms itself.
-func (r *remote) Lookup(
+// Lookup implements partition.RemotePartitions.
+func (r *remote) Lookup(ctx context.Context, l *recordid.Lookup) ([]*recordid.LookupResult, error) {
+	if l.LockMode != recordid.CheckLocks || !r.Exists() {
+		return r.askAll(ctx, l)
+	}
+	if r.usesDirectories() {
+		return r.lookUpInDirectories(ctx, l)
+	}
+	r.directory.Reset() // It misses these IDs.
+	return r.askAll(ctx, l)
+}
+
+// askAll returns a result for each of r.others.
+func (r *remote) askAll(
 	ctx context.Context, l *recordid.Lookup,
 ) (all []*recordid.LookupResult, err error) {
 	if l.Declared != nil || l.LockMode == recordid.WaitOnly || !r.Exists() {
 		all = make([]*recordid.LookupResult, len(r.others))
-	} else if all, err = r.lookUpInRounds(ctx, l); err != nil || !slices.Contains(all, nil) {
-		return all, err
+	} else if all, err = r.askAllInRounds(ctx, l); err != nil {
+		return nil, err
 	}
-	v, calls := r.b.View(), make([]*Call[*recordid.LookupResult], len(r.others))
-	for i, id := range r.others {
-		if all[i] == nil {
-			calls[i] = lookupMethod.Begin(r.b, v.Leadership(id).Node,
-				&lookupRequest{r.topic.ID, len(r.topic.Partitions), r.local, id, l})
+	if err := r.askSeparately(ctx, all, func(i int) question {
+		return question{r.others[i], l}
+	}); err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// askSeparately fills in the missing results. Each takes an RPC of its own, which may wait, and in
+// which the leader confirms itself.
+func (r *remote) askSeparately(
+	ctx context.Context, all []*recordid.LookupResult, questionFor func(i int) question,
+) error {
+	if !slices.Contains(all, nil) {
+		return nil
+	}
+	v, calls := r.b.View(), make([]*Call[*recordid.LookupResult], len(all))
+	for i := range all {
+		if q := questionFor(i); all[i] == nil {
+			calls[i] = lookupMethod.Begin(r.b, v.Leadership(q.group).Node,
+				&lookupRequest{r.topic.ID, len(r.topic.Partitions), r.local, q.group, q.lookup})
 		}
 	}
 	for i, c := range calls {
@@ -176,11 +246,11 @@ func (r *remote) Lookup(
 		}
 		found, err := c.Wait(ctx)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		all[i] = cmp.Or(found, &recordid.LookupResult{})
 	}
-	return all, nil
+	return nil
 }
 
 // ApplyRemote implements partition.RemotePartitions.

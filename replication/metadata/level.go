@@ -40,6 +40,10 @@ var FeatureLargeProgress = Feature{7, "finishing many separate dead jobs"}
 // FeaturePartitionCounts lets the bounds of a partition carry its topic's partition count.
 var FeaturePartitionCounts = Feature{7, "telling later leaders of a topic's added partitions"}
 
+// FeatureIDDirectories lets a batch ask only the owners of its IDs. An older broker would accept
+// IDs without telling them.
+var FeatureIDDirectories = Feature{7, "looking up IDs in directories"}
+
 // FeatureStartBounds lets the record of a share group say when it last started a job under a rate.
 var FeatureStartBounds = Feature{7, "carrying a rate limit over to a new coordinator"}
 

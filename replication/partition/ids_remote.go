@@ -24,8 +24,10 @@ type RemotePartitions interface {
 	Has(index int32) bool
 	// Exists reports whether the topic has other Raft groups.
 	Exists() bool
-	// Lookup calls Siblings.TryLookup or HandleLookup in each of the other Raft groups.
+	// Lookup calls Siblings.TryLookup or HandleLookup in the other Raft groups that may have an ID.
 	Lookup(ctx context.Context, l *recordid.Lookup) ([]*recordid.LookupResult, error)
+	// ForgetDirectory resets the directory of the local Raft group. It does not block.
+	ForgetDirectory()
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
 	ApplyRemote(ctx context.Context, commands map[int32][]staging.Command) error
 	// Adopt calls Partition.Adopt on a partition.

@@ -38,10 +38,12 @@ func (p *Partition) lockAndLookUp(
 		lookUp := func(ctx context.Context) ([]*recordid.LookupResult, error) {
 			return p.lockAndLookUpRemote(ctx, b, st, n.locks, all)
 		}
+		leave := n.batches.enter()
 		if remote, err = p.awaitSiblingLeaders(ctx, st, lookUp); err != nil {
+			leave()
 			return release, err
 		}
-		release = func() { n.unlock(all) }
+		release = func() { n.unlock(all); leave() }
 		// Load the partitions again, because some may have been added during the wait for the locks.
 		err = p.lookUpInSiblings(ctx, b.ProducerID(), st, p.siblings().all())
 	}
@@ -257,7 +259,8 @@ func (p *Partition) findUnmatched(st *appendState) error {
 // A single node has one Siblings for each topic. A cluster has one for each topic and Raft group,
 // which reaches the other Raft groups through RemotePartitions.
 type Siblings struct {
-	locks *recordid.Locks
+	locks   *recordid.Locks
+	batches batchRounds // those that have or await locks
 	// parts holds the topic's partitions by index, with nil for a partition that could not be opened.
 	// It is set before any of them is served. A single-partition topic does not need it.
 	parts    atomic.Pointer[[]*Partition]

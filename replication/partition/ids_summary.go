@@ -57,10 +57,11 @@ func (n *Siblings) unlock(keys []recordid.Key) {
 	n.locks.Unlock(keys)
 }
 
-// dropSummary is called when a partition's leadership begins or ends. n may be nil.
-func (n *Siblings) dropSummary() {
+// forgetIDs is called when a partition's leadership begins or ends. n may be nil.
+func (n *Siblings) forgetIDs() {
 	if n != nil {
 		n.summary.Store(nil)
+		n.forgetDirectory()
 	}
 }
 
@@ -77,7 +78,8 @@ func (s idSource) ScanIDs(from string, limit int) (keys []recordid.Key, next str
 	case !s.p.IsLeader():
 		return nil, "", false
 	case s.hasMessageIDs:
-		return s.p.ids.ScanIDs(from, limit)
+		ids, next, ok := s.p.ids.ScanIDs(from, limit)
+		return recordid.Hashes(ids), next, ok
 	case staged != nil:
 		return staged.schedule.ScanIDs(from, limit)
 	}

@@ -168,7 +168,7 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 
 // Lead enables appends. The caller has prepared all partitions of the Raft group.
 func (p *Partition) Lead() {
-	p.siblings().dropSummary()
+	p.siblings().forgetIDs()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.resigned.Store(false)
@@ -213,7 +213,7 @@ func (p *Partition) StartDelivery() {
 // Raft state. It rejects further appends and fails all outstanding acks. The outcome of the
 // unacknowledged batches is unknown: the next leader may commit or truncate them.
 func (p *Partition) Resign() {
-	p.siblings().dropSummary()
+	p.siblings().forgetIDs()
 	p.mu.Lock()
 	led := p.isLeader.Swap(false)
 	if led {

@@ -28,52 +28,12 @@ const (
 
 // trail is what a leader knows about the end of its trail.
 type trail struct {
+	batchRounds
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		// marks has the last mark of each partition of the topic that was appended in an epoch.
 		epoch batch.LeaderEpoch
 		marks map[int32]staging.Mark
-		// lookups counts the batches between their lookup and their append, by the round in which they
-		// began. Each reader of the trail starts a round.
-		lookups map[int]int
-		round   int
-	}
-}
-
-// enter registers a batch before its lookup. The caller calls leave after the append.
-func (t *trail) enter() (leave func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.mu.lookups == nil {
-		t.mu.lookups = map[int]int{}
-	}
-	round := t.mu.round
-	t.mu.lookups[round]++
-	return func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.mu.lookups[round]--
-		if t.mu.lookups[round] == 0 {
-			delete(t.mu.lookups, round)
-		}
-	}
-}
-
-// endRound returns a function that reports whether all batches that have entered so far have left.
-func (t *trail) endRound() (haveLeft func() bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	last := t.mu.round
-	t.mu.round++
-	return func() bool {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		for round := range t.mu.lookups {
-			if round <= last {
-				return false
-			}
-		}
-		return true
 	}
 }
 
@@ -213,9 +173,11 @@ func (p *Partition) WantRecall(from batch.Offset) {
 	p.node.Queues.Recalls.Add(p)
 }
 
-// TrailEnd returns a committed staging offset after every batch whose lookup has begun. The caller
-// must then confirm the leadership.
+// TrailEnd returns a committed staging offset after every batch whose lookup has begun. It resets
+// the local directory, which lacks the jobs that are being recalled. The caller must then confirm
+// the leadership.
 func (p *Partition) TrailEnd(ctx context.Context) (batch.Offset, error) {
+	p.siblings().forgetDirectory()
 	for haveLeft := p.trail.endRound(); !haveLeft(); {
 		if !task.Sleep(p.node.Clock, lookupPoll, ctx.Done()) {
 			return 0, ctx.Err()

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/varint"
@@ -32,6 +33,10 @@ const (
 	IgnoreLocks
 	// WaitOnly means that the sender holds no locks, and only waits until the IDs are free.
 	WaitOnly
+	// Register adds the IDs in Scheduled to the recipient's Directory, and checks no lock.
+	Register
+	// Registered is CheckLocks for IDs that their directories have. CheckLocks resets those.
+	Registered
 )
 
 // ErrBusy tells the sender of a lookup to release its locks and retry.
@@ -47,6 +52,9 @@ type Lookup struct {
 	MessageIDs  IDs      `json:"MessageIDs"`
 	// Declared, if set, replaces the lookup of IDs.
 	Declared *Declared `json:"Declared,omitempty"`
+	// These belong to Register: the sender, and the last Stamp that it has got from the recipient.
+	From  GroupID `json:"From,omitempty"`
+	Stamp uint64  `json:"Stamp,omitempty"`
 }
 
 // AppendTo appends the binary form of l, which has no Declared.
@@ -60,17 +68,24 @@ func (l *Lookup) AppendTo(p []byte) []byte {
 		list := ids.encode()
 		p = append(binary.AppendUvarint(p, uint64(len(list))), list...)
 	}
+	if l.LockMode == Register {
+		p = binary.AppendUvarint(binary.AppendUvarint(p, uint64(l.From)), l.Stamp)
+	}
 	return p
 }
 
 // ReadLookup reads what AppendTo has written. The caller checks d for a failure.
 func ReadLookup(d *varint.Reader) *Lookup {
 	l := &Lookup{
-		LockMode: LockMode(d.Unsigned(uint64(IgnoreLocks))), IsTxnStaged: d.Unsigned(1) == 1,
+		LockMode: LockMode(d.Unsigned(uint64(Registered))), IsTxnStaged: d.Unsigned(1) == 1,
 		Header: d.Text(batch.HeaderBytes),
 	}
 	for _, ids := range []*IDs{&l.Scheduled, &l.Cancelled, &l.MessageIDs} {
 		d.Require(ids.decode(d.Text(uint64(d.Len()))))
+	}
+	d.Require(l.LockMode != WaitOnly)
+	if l.LockMode == Register {
+		l.From, l.Stamp = GroupID(d.Unsigned(math.MaxUint32)), d.Unsigned(math.MaxUint64)
 	}
 	return l
 }
@@ -90,12 +105,22 @@ type LookupResult struct {
 	Marks []staging.Mark `json:"Marks,omitempty"`
 	// Recurring has the partition of each superseded record that recurs.
 	Recurring map[int]int32 `json:"Recurring,omitempty"`
+	// A Directory responds with these. It adds all its marks and their Stamp if those have changed.
+	IsUnknown bool     `json:"Unknown,omitempty"` // any Raft group may have any of the IDs
+	Holders   []Holder `json:"Holders,omitempty"`
+	Stamp     uint64   `json:"Stamp,omitempty"`
+}
+
+// Holder is a Raft group with the indexes of the IDs that it may have.
+type Holder struct {
+	Group GroupID `json:"Group"`
+	IDs   []int   `json:"IDs"`
 }
 
 // IsEmpty reports whether the lookup has found nothing.
 func (r *LookupResult) IsEmpty() bool {
 	return len(r.Superseded)+len(r.InTxn)+len(r.Duplicates)+len(r.Offline)+len(r.Jobs) == 0 &&
-		len(r.Marks) == 0 && r.Continued == nil
+		len(r.Marks)+len(r.Holders) == 0 && r.Continued == nil && !r.IsUnknown && r.Stamp == 0
 }
 
 // IDs is a list of IDs in an RPC. It has its own encoding, because an ID may contain bytes that a

@@ -2,9 +2,9 @@ package dedup
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
 // A message ID is unique within a topic, but each partition tracks only its own IDs. An append
@@ -75,36 +75,36 @@ func (m *Tracker) lookupRemoteInMemory(
 	return v
 }
 
-// ScanIDs returns the hashes of up to limit stored IDs, starting at from. If from is empty, it adds
-// those of the claimed and unsaved IDs. next is empty at the end. ok is false after a read error.
-func (m *Tracker) ScanIDs(from string, limit int) (hashes []uint64, next string, ok bool) {
+// ScanIDs returns up to limit stored IDs, starting at from. If from is empty, it adds the claimed
+// and unsaved IDs. next is empty at the end. ok is false after a read error.
+func (m *Tracker) ScanIDs(from string, limit int) (ids []string, next string, ok bool) {
 	if from == "" {
-		hashes = m.unsavedHashes() // This comes first, because IDs move from memory to the store.
+		ids = m.unsavedIDs() // This comes first, because IDs move from memory to the store.
 	}
 	err := m.store.Scan([]byte(idPrefix+from), func(key, _ []byte) bool {
 		limit--
 		if limit < 0 {
 			next = string(key[len(idPrefix):])
 		} else {
-			hashes = append(hashes, idfilter.HashBytes(key[len(idPrefix):]))
+			ids = append(ids, string(key[len(idPrefix):]))
 		}
 		return limit >= 0
 	})
-	return hashes, next, err == nil
+	return ids, next, err == nil
 }
 
-func (m *Tracker) unsavedHashes() (hashes []uint64) {
+func (m *Tracker) unsavedIDs() (ids []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id := range m.mu.claims.owners {
-		hashes = append(hashes, idfilter.Hash(id))
+		ids = append(ids, id)
 	}
 	for _, g := range append(slices.Clip(m.mu.sealed), m.mu.active) {
 		for i := range g.len() {
-			hashes = append(hashes, idfilter.Hash(g.id(i)))
+			ids = append(ids, strings.Clone(g.id(i)))
 		}
 	}
-	return hashes
+	return ids
 }
 
 // Remote returns the indexes of the IDs that are live in another partition.

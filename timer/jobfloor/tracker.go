@@ -216,6 +216,15 @@ func (t *Tracker) Matches(hashes []uint64) (found []int) {
 	return slices.Compact(found)
 }
 
+// KnownFloor returns the floor, and whether MayHave denies any ID. It counts as a question for one.
+func (t *Tracker) KnownFloor() (floor Offset, isKnown bool) {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	j.wasAsked = true
+	return j.floor, j.isKnown && !t.isBlindLocked() && !j.hasUnpinned
+}
+
 // HasUnpinned returns the last Floor.HasUnpinned, or true before the first.
 func (t *Tracker) HasUnpinned() bool {
 	t.mu.Lock()

@@ -1,0 +1,145 @@
+package simulation
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/replication"
+)
+
+// usesDirectories selects the seeds whose few brokers look up IDs as a large cluster does.
+func usesDirectories(seed uint64) bool { return seed >= 1000 && seed%3 == 1 }
+
+const directoryHits counter = "batches that directories have answered"
+
+// TestFewDirectories runs fixed histories with directories, among them some with regroups.
+func TestFewDirectories(t *testing.T) {
+	for _, e := range []exploration{fleets, regroups} {
+		e.minima = []minimum{{directoryHits, 1, 1}}
+		e.explore(t, []uint64{1000, 1003, 1006, 1009}, *fleetSteps)
+	}
+}
+
+func inFleetWithDirectories(t *testing.T, history func(o *scenario, m []*machine)) {
+	t.Helper()
+	inFleet(t, func(o *scenario, m []*machine) {
+		o.usesDirectories = true
+		for _, one := range m {
+			one.broker.ForceDirectories(&o.directoryHits)
+		}
+		history(o, m)
+	})
+}
+
+// postIDs sends message IDs and schedule IDs to a partition of the main topic.
+func (o *scenario) postIDs(prefix string, count int, index int32) {
+	for i := range count {
+		id := fmt.Sprint(prefix, i)
+		o.finish("a message ID is acknowledged", o.post(&message{topic: o.main, index: index, id: id}))
+		o.finish("a schedule ID is acknowledged",
+			o.post(&message{topic: o.main, index: index, scheduleID: id, due: o.now.Add(farAhead)}))
+	}
+}
+
+// awaitDirectories sends new IDs until the directories have answered many in a row, so that all are complete.
+func (o *scenario) awaitDirectories() {
+	for tries, inRow := 0, 0; inRow < 24; tries++ {
+		if tries == 500 {
+			o.fail("the directories stay incomplete")
+		}
+		before := o.directoryHits.Load()
+		o.finish("a new ID is acknowledged",
+			o.post(&message{topic: o.main, index: int32(tries % 4), id: fmt.Sprint("new", len(o.messages))}))
+		if inRow++; o.directoryHits.Load() == before {
+			inRow = 0
+		}
+	}
+}
+
+// The model checks at the end of each history that every ID has had one record.
+func TestDirectoriesFindOlderAndNewerIDs(t *testing.T) {
+	inFleet(t, func(o *scenario, m []*machine) {
+		o.postIDs("listed", 6, 0)
+		o.usesDirectories = true
+		for _, one := range m {
+			one.broker.ForceDirectories(&o.directoryHits)
+		}
+		o.awaitDirectories()
+		before := o.directoryHits.Load()
+		o.postIDs("registered", 6, 1)
+		o.postIDs("listed", 6, 2)
+		o.postIDs("registered", 6, 3)
+		if hits := o.directoryHits.Load() - before; hits < 36 {
+			o.fail("the directories have answered %d of 36 batches", hits)
+		}
+	})
+}
+
+func TestDirectoriesOutlastEachBroker(t *testing.T) {
+	inFleetWithDirectories(t, func(o *scenario, m []*machine) {
+		for i, one := range m {
+			o.awaitDirectories()
+			o.postIDs(fmt.Sprint("before", i), 4, int32(i))
+			o.end(one)
+			o.postIDs(fmt.Sprint("during", i), 4, int32(i))
+			o.converge()
+			o.awaitDirectories()
+			o.postIDs(fmt.Sprint("before", i), 4, int32(i+1))
+			o.postIDs(fmt.Sprint("during", i), 4, int32(i+1))
+		}
+	})
+}
+
+func TestALookupThatBypassesTheDirectoriesResetsThem(t *testing.T) {
+	inFleetWithDirectories(t, func(o *scenario, m []*machine) {
+		o.awaitDirectories()
+		for _, one := range m {
+			one.broker.ForceDirectories(nil)
+		}
+		o.postIDs("bypassed", 12, 0)
+		for _, one := range m {
+			one.broker.ForceDirectories(&o.directoryHits)
+		}
+		o.postIDs("bypassed", 12, 1)
+	})
+}
+
+func TestConcurrentIDsInDirectories(t *testing.T) {
+	inFleetWithDirectories(t, func(o *scenario, _ []*machine) {
+		o.awaitDirectories()
+		for i := range int32(9) {
+			for k := range int32(2) {
+				o.post(&message{topic: o.main, index: (i + k) % 4, id: fmt.Sprint("m", i)})
+				o.post(&message{topic: o.main, index: (i + k) % 4, scheduleID: fmt.Sprint("n", i), due: o.now.Add(farAhead)})
+			}
+			o.until("all are acknowledged", func() bool { return o.clients == 0 })
+		}
+	})
+}
+
+// A new ID needs only its owner, so most are accepted while another Raft group has no leader.
+func TestSixBrokersUseDirectoriesByThemselves(t *testing.T) {
+	inScenario(t, func(o *scenario) {
+		o.start(o.add())
+		spec := replication.TopicSpec{Name: "main", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
+		for i := range int32(6) {
+			if spec.Assignment[i] = []int32{1 + i}; i > 0 {
+				o.joinInRack("")
+			}
+		}
+		o.converge()
+		o.main = o.create(o.machines[0], spec).ID
+		for began := o.now; o.now.Sub(began) < 3*time.Second; o.rounds(1) {
+			o.postIDs(fmt.Sprint("early", len(o.messages), "-"), 4, 0)
+		}
+		last := o.machines[5]
+		o.end(last)
+		var all []*message
+		for i := range 6 {
+			all = append(all, &message{topic: o.main, id: fmt.Sprint("late", i)})
+			o.post(all[i])
+		}
+		o.until("an ID is acknowledged without the last broker", func() bool { return o.clients < len(all) })
+	})
+}
