@@ -19,54 +19,57 @@ const idsPerPage = 4096
 var ErrUnlistable = errors.New("the schedule cannot list its IDs yet")
 
 // CanListIDs reports whether ListIDs would begin. If not, it asks for what is missing.
-func (s *Schedule) CanListIDs() bool {
-	_, err := s.jobsFrom()
+func (s *Schedule) CanListIDs(logStart Offset) bool {
+	_, _, err := s.jobsToList(logStart)
 	return err == nil
 }
 
-// jobsFrom returns the floor, or NoFloor. While the leader is blind, the range may be too large to
-// read, or remote.
-func (s *Schedule) jobsFrom() (Offset, error) {
+// jobsToList returns the partition's mark, and the offset from which a listing must have the jobs,
+// or NoFloor. logStart includes remote storage.
+func (s *Schedule) jobsToList(logStart Offset) (mark staging.Mark, from Offset, _ error) {
 	if s.IsRecovering() {
-		return 0, ErrUnlistable
+		return mark, 0, ErrUnlistable
 	}
 	if !s.o.HasQueues() {
-		return NoFloor, nil
+		return mark, NoFloor, nil
 	}
 	floor, isKnown := s.jobFloor.KnownFloor()
-	if !isKnown {
+	row, err := s.index.Row(s.partition, staging.MarkRow)
+	if err != nil {
+		return mark, 0, err
+	}
+	from = max(min(floor, row.KeptTo), logStart)
+	// The range of a blind leader may be too large to read, and remote storage is not worth the cost.
+	if !isKnown || from < s.partitionLog.Start() {
 		s.needFloor()
 		s.wakeForJobIDs()
-		return 0, ErrUnlistable
+		return mark, 0, ErrUnlistable
 	}
-	return floor, nil
+	return staging.Mark{Before: row.KeptFor, End: row.KeptTo}, from, nil
 }
 
 // ListIDs calls add at least once with each ID of a pending or ended record, of a job from the
 // returned mark on, of a pin, and of a staged record from the offset unfinished on. It may miss the
 // records that are appended meanwhile.
-func (s *Schedule) ListIDs(unfinished Offset, add func(id []byte) error) (staging.Mark, error) {
-	floor, err := s.jobsFrom()
+func (s *Schedule) ListIDs(
+	logStart, unfinished Offset, add func(id []byte) error,
+) (staging.Mark, error) {
+	mark, jobsFrom, err := s.jobsToList(logStart)
 	if err != nil {
-		return staging.Mark{}, err
+		return mark, err
 	}
-	row, err := s.index.Row(s.partition, staging.MarkRow)
-	if err != nil {
-		return staging.Mark{}, err
-	}
-	mark := staging.Mark{Before: row.KeptFor, End: row.KeptTo}
 	unquoted := func(id []byte) error { return add(batch.WithoutQuotes(id)) }
 	// An ID moves from the staging log to the index, from there to the partition log, and then to a
 	// pin. Reading them in that order misses none that is on its way.
 	applied := s.Applied()
-	from := min(unfinished, applied.Staging, applied.DueNowFrom)
+	from := max(min(unfinished, applied.Staging, applied.DueNowFrom), s.stagingLog.Start())
 	if err := eachIDFrom(s.stagingLog, from, eachStagedID, unquoted); err != nil {
 		return mark, err
 	}
 	if err := s.eachIndexedID(unquoted); err != nil || !s.o.HasQueues() {
 		return mark, err
 	}
-	if err := eachIDFrom(s.partitionLog, min(floor, mark.End), eachJobID, unquoted); err != nil {
+	if err := eachIDFrom(s.partitionLog, jobsFrom, eachJobID, unquoted); err != nil {
 		return mark, err
 	}
 	return mark, s.eachRowPage(func(page []index.Row) (err error) {
@@ -79,11 +82,12 @@ func (s *Schedule) ListIDs(unfinished Offset, add func(id []byte) error) (stagin
 	})
 }
 
-// eachIDFrom calls add with the IDs that each finds in a log from an offset on.
+// eachIDFrom calls add with the IDs that each finds in a log from an offset on. It fails if the
+// disk no longer has that.
 func eachIDFrom(
 	l *log.Log, from Offset, each func(batch.Batch, func(id []byte)) error, add func([]byte) error,
 ) error {
-	from, to := max(from, l.Start()), l.End()
+	to := l.End()
 	if from >= to {
 		return nil
 	}

@@ -158,13 +158,11 @@ func (q *VoidQuery) idsToPin(s *timer.Schedule) (ids []string) {
 // pin returns VoidJobs.Next.
 func (q *VoidQuery) pin(ctx context.Context, p *partition.Partition) (entry.Position, error) {
 	ids := q.idsToPin(p.Schedule())
-	if !q.KeepsPins { // Otherwise the floor has dead letters without pins, and nothing is listed.
-		release, err := p.LockUnpinned(ctx, ids)
-		if err != nil {
-			return entry.Position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
-		}
-		defer release()
+	release, err := p.LockUnpinned(ctx, ids)
+	if err != nil {
+		return entry.Position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
+	defer release()
 	return p.PinJobs(ctx, ids)
 }
 

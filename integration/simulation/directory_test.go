@@ -1,11 +1,14 @@
 package simulation
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 )
 
 // usesDirectories selects the seeds whose few brokers look up IDs as a large cluster does.
@@ -118,7 +121,7 @@ func TestConcurrentIDsInDirectories(t *testing.T) {
 	})
 }
 
-// A new ID needs only its owner, so most are accepted while another Raft group has no leader.
+// A new ID needs only its owner, so it is accepted while another Raft group has no leader.
 func TestSixBrokersUseDirectoriesByThemselves(t *testing.T) {
 	inScenario(t, func(o *scenario) {
 		o.start(o.add())
@@ -142,4 +145,35 @@ func TestSixBrokersUseDirectoriesByThemselves(t *testing.T) {
 		}
 		o.until("an ID is acknowledged without the last broker", func() bool { return o.clients < len(all) })
 	})
+}
+
+// The owner is the last to hear of a batch that does not register, and meanwhile another one registers the same ID.
+func TestABypassingLookupRacesWithARegistration(t *testing.T) {
+	for i := range 6 {
+		inFleetWithDirectories(t, func(o *scenario, m []*machine) {
+			o.awaitDirectories()
+			id, v := fmt.Sprint("raced", i), m[0].broker.View()
+			topic := v.Image.TopicByID(o.main)
+			leader := func(index int32) *machine { return m[v.LeaderOf(topic, index).Node-1] }
+			owner := leader(int32(recordid.OwnerOf(id, len(topic.Partitions))))
+			first := int32(slices.IndexFunc([]int32{0, 1, 2, 3}, func(k int32) bool { return leader(k) != owner }))
+			second := int32(slices.IndexFunc([]int32{0, 1, 2, 3},
+				func(k int32) bool { return leader(k) != owner && leader(k) != leader(first) }))
+			leader(first).broker.ForceDirectories(nil)
+			var held []frame
+			o.delays = func(f frame) bool {
+				isHeld := f.from == leader(first) && f.to == owner && bytes.Contains(f.data, []byte("look up IDs"))
+				if isHeld {
+					held = append(held, f)
+				}
+				return isHeld
+			}
+			o.post(&message{topic: o.main, index: first, id: id})
+			o.until("the lookup is on its way to the owner", func() bool { return len(held) > 0 })
+			o.rounds(2)
+			o.finish("the second batch is acknowledged", o.post(&message{topic: o.main, index: second, id: id}))
+			o.delays, o.network = nil, append(o.network, held...)
+			o.until("all are acknowledged", func() bool { return o.clients == 0 })
+		})
+	}
 }

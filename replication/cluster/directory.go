@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -24,8 +25,7 @@ const directoryFrom = 6
 // for which all of their owners knew the holders.
 func (b *Broker) ForceDirectories(hits *atomic.Int64) { b.directoryHits.Store(hits) }
 
-// usesDirectories need not have the same result on all brokers, because a lookup that bypasses the
-// directories resets them.
+// usesDirectories need not have the same result on all brokers; see resetDirectories.
 func (r *remote) usesDirectories() bool {
 	isLarge := min(len(r.b.View().Brokers), 1+len(r.others)) >= directoryFrom
 	return (isLarge || r.b.directoryHits.Load() != nil) &&
@@ -33,7 +33,29 @@ func (r *remote) usesDirectories() bool {
 }
 
 // ForgetDirectory implements partition.RemotePartitions.
-func (r *remote) ForgetDirectory() { r.directory.Reset() }
+func (r *remote) ForgetDirectory() {
+	r.directory.Reset()
+	r.listings.Add(1) // Another leader may have come between.
+}
+
+// resetDirectories precedes a lookup that registers nothing. That resets the directories too, but
+// too late: another batch could register after this one has asked its Raft group, and before it
+// has reached the owner. No directory is complete again until this Raft group lists its IDs.
+func (r *remote) resetDirectories(ctx context.Context) error {
+	isListing := r.isListing.Load()
+	listings := r.listings.Load()
+	if !isListing && r.revoked.Load() > listings {
+		return nil
+	}
+	r.directory.Reset()
+	none := partition.EmptyLookup()
+	none.LockMode = recordid.CheckLocks
+	_, err := r.askAll(ctx, none)
+	if err == nil && !isListing {
+		r.revoked.Store(listings + 1)
+	}
+	return err
+}
 
 // register adds IDs to the local directory, and asks for the listings that it lacks.
 func (r *remote) register(l *recordid.Lookup) *recordid.LookupResult {

@@ -103,6 +103,7 @@ func (r *remote) startListing(siblings *partition.Siblings) {
 	}
 	if b.listings.Add(1) > listingsMax || !b.spawn(func() {
 		defer end()
+		defer r.listings.Add(1)
 		if err := r.list(siblings); err != nil {
 			b.o.Logger.Debug("cannot list a topic's IDs for its directories; will retry",
 				zap.String("topic", r.topic.Name), zap.Error(err))
@@ -138,6 +139,9 @@ func (r *remote) list(siblings *partition.Siblings) error {
 	// From here on, the new filters get every registration.
 	if err := l.send(listing.Count() / int64(len(l.pages))); err != nil {
 		return err
+	}
+	if siblings.Remote() != r { // Its successor would not know that it has to revoke this listing.
+		return errors.New("the topic has changed")
 	}
 	// A batch that has registered earlier must be in the logs before they are read.
 	if err := l.await(listing.EndRound()); err != nil {

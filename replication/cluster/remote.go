@@ -171,6 +171,9 @@ type remote struct {
 	// Whoever sets isListing owns listAgainAt.
 	isListing   atomic.Bool
 	listAgainAt time.Duration
+	// listings rises whenever a directory may have got a listing of the local Raft group, and revoked
+	// is one more than its value before the last reset of all directories.
+	listings, revoked atomic.Int64
 }
 
 // Remote returns access to the partitions of t that are outside the given Raft group.
@@ -204,7 +207,9 @@ func (r *remote) Lookup(ctx context.Context, l *recordid.Lookup) ([]*recordid.Lo
 	if r.usesDirectories() {
 		return r.lookUpInDirectories(ctx, l)
 	}
-	r.directory.Reset() // It misses these IDs.
+	if err := r.resetDirectories(ctx); err != nil {
+		return nil, err
+	}
 	return r.askAll(ctx, l)
 }
 

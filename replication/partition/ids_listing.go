@@ -61,7 +61,7 @@ func (n *Siblings) NewListing() (*Listing, error) {
 		}
 		l.parts = append(l.parts, p)
 		// Each partition is asked, so that all of them prepare at the same time.
-		if !p.IsStagingEmpty() && !p.Schedule().CanListIDs() {
+		if !p.IsStagingEmpty() && !p.Schedule().CanListIDs(p.LogStart()) {
 			err = timer.ErrUnlistable
 		}
 	}
@@ -93,7 +93,7 @@ func (l *Listing) Each(add func(id []byte) error) (marks []staging.Mark, err err
 		p.mu.Lock()
 		unfinished := min(p.resumeOffsetLocked(), p.mu.producerState.TxnStaged.From())
 		p.mu.Unlock()
-		mark, err := p.Schedule().ListIDs(unfinished, add)
+		mark, err := p.Schedule().ListIDs(p.LogStart(), unfinished, add)
 		if err != nil {
 			return nil, err
 		}

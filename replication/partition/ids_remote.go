@@ -26,7 +26,8 @@ type RemotePartitions interface {
 	Exists() bool
 	// Lookup calls Siblings.TryLookup or HandleLookup in the other Raft groups that may have an ID.
 	Lookup(ctx context.Context, l *recordid.Lookup) ([]*recordid.LookupResult, error)
-	// ForgetDirectory resets the directory of the local Raft group. It does not block.
+	// ForgetDirectory resets the directory of the local Raft group, as after a change of its leader.
+	// It does not block.
 	ForgetDirectory()
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
 	ApplyRemote(ctx context.Context, commands map[int32][]staging.Command) error
