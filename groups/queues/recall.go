@@ -166,8 +166,8 @@ type trailCursor struct {
 // job would otherwise get a row from its own record.
 func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 	r.ids, r.jobs, r.next = idfilter.New(int64(r.to-from)*recallSparseness), 0, from
-	// The first pass resets all directories, so that each operation after the second one's ends reaches
-	// this partition.
+	// The first pass resets all directories, so that each operation after the second one's ends
+	// reaches this partition.
 	if _, err := r.openTrails(ctx); err != nil {
 		return err
 	}

@@ -54,7 +54,8 @@ func (o *scenario) awaitDirectories() {
 		before := o.directoryHits.Load()
 		o.finish("a new ID is acknowledged",
 			o.post(&message{topic: o.main, index: int32(tries % 4), id: fmt.Sprint("new", len(o.messages))}))
-		if inRow++; o.directoryHits.Load() == before {
+		inRow++
+		if o.directoryHits.Load() == before {
 			inRow = 0
 		}
 	}
@@ -127,7 +128,8 @@ func TestSixBrokersUseDirectoriesByThemselves(t *testing.T) {
 		o.start(o.add())
 		spec := replication.TopicSpec{Name: "main", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
 		for i := range int32(6) {
-			if spec.Assignment[i] = []int32{1 + i}; i > 0 {
+			spec.Assignment[i] = []int32{1 + i}
+			if i > 0 {
 				o.joinInRack("")
 			}
 		}

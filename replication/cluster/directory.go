@@ -149,7 +149,8 @@ func (r *remote) ownerOf(id string) metadata.ReplicaGroupID {
 }
 
 func (r *remote) withoutLocal(all []staging.Mark) []staging.Mark {
-	return slices.DeleteFunc(slices.Clone(all), func(m staging.Mark) bool { return !r.Has(m.Partition) })
+	isLocal := func(m staging.Mark) bool { return !r.Has(m.Partition) }
+	return slices.DeleteFunc(slices.Clone(all), isLocal)
 }
 
 // question is a lookup for one Raft group.

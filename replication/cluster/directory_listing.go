@@ -209,7 +209,8 @@ func (l *lister) send(count int64) error {
 			delete(l.pages, id)
 		}
 	}
-	if l.bytes = 0; len(l.pages) == 0 {
+	l.bytes = 0
+	if len(l.pages) == 0 {
 		return errNoOwners
 	}
 	return nil

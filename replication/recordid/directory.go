@@ -26,7 +26,9 @@ const (
 
 // OwnerOf returns the partition whose Raft group has an ID in its directory. All brokers must
 // agree on it, so the hash must never change.
-func OwnerOf(id string, partitions int) int { return int(xxhash.Sum64String(id) % uint64(partitions)) }
+func OwnerOf(id string, partitions int) int {
+	return int(xxhash.Sum64String(id) % uint64(partitions))
+}
 
 // Directory knows, for the IDs that one Raft group owns, which Raft groups of the topic may have
 // them. It has a Bloom filter for each of those, which begins with a listing of its IDs, and then

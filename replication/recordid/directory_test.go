@@ -42,7 +42,8 @@ func TestDirectoryMissesNoHolder(t *testing.T) {
 				})
 			case roll < 70 && len(pages) > 0:
 				i := rng.IntN(len(pages))
-				if pages[i](); rng.IntN(5) > 0 { // Otherwise the network repeats it.
+				pages[i]()
+				if rng.IntN(5) > 0 { // Otherwise the network repeats it.
 					pages = slices.Delete(pages, i, i+1)
 				}
 			default:
@@ -54,10 +55,12 @@ func TestDirectoryMissesNoHolder(t *testing.T) {
 						want = append(want, Holder{g, []int{0}})
 					}
 				}
-				if has[from] = append(has[from], id); found.IsUnknown {
+				has[from] = append(has[from], id)
+				if found.IsUnknown {
 					continue
 				}
-				if answers++; !reflect.DeepEqual(found.Holders, want) {
+				answers++
+				if !reflect.DeepEqual(found.Holders, want) {
 					t.Fatalf("seed %d: the holders of %s are %v, want %v", seed, id, found.Holders, want)
 				}
 			}
@@ -105,7 +108,8 @@ func TestMarksAreSentOnceAndOnlyRise(t *testing.T) {
 	var known KnownMarks
 	known.Take(2, &LookupResult{Marks: []staging.Mark{late}})
 	known.Take(1, register(d, 1, "a"))
-	if late.LogStart = 7; !slices.Equal(known.List(), []staging.Mark{late}) {
+	late.LogStart = 7
+	if !slices.Equal(known.List(), []staging.Mark{late}) {
 		t.Errorf("the marks are %v, want %v", known.List(), late)
 	}
 	l := &Lookup{LockMode: Register, From: 1, Stamp: known.Stamp(1), Scheduled: IDs{"b"}}
@@ -121,7 +125,8 @@ func TestMarksAreSentOnceAndOnlyRise(t *testing.T) {
 func TestTheResultOfASubsetHasThePlacesOfTheWhole(t *testing.T) {
 	l := &Lookup{Scheduled: IDs{"a", "b"}, Cancelled: IDs{"c", "d"}, MessageIDs: IDs{"m", "n", "o"}}
 	places := []int{1, 3, 4, 6}
-	if got, want := l.Subset(places), (&Lookup{Scheduled: IDs{"b"}, Cancelled: IDs{"d"}, MessageIDs: IDs{"m", "o"}}); !reflect.DeepEqual(got, want) {
+	subset := &Lookup{Scheduled: IDs{"b"}, Cancelled: IDs{"d"}, MessageIDs: IDs{"m", "o"}}
+	if got := l.Subset(places); !reflect.DeepEqual(got, subset) {
 		t.Errorf("the subset is %+v", got)
 	}
 	refs := []staging.SupersededRef{{Partition: 7}}
