@@ -15,7 +15,7 @@ import (
 
 // OS returns the real file system. Its log files share a fraction of the process's file descriptor
 // limit.
-func OS() FS { return NewPool(osFS{pebblevfs.Default}, fdsForLogs()) }
+func OS() FS { return NewPool(osFS{pebblevfs.Default}, ShareOfFDs(poolShare, poolFDsMax)) }
 
 // osFS is Pebble's default file system with the methods that logs need.
 type osFS struct{ pebblevfs.FS }

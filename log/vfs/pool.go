@@ -11,7 +11,7 @@ import (
 
 const (
 	// poolShare limits log files to a third of the process's file descriptors. Client connections may
-	// use half. The remainder is for HTTP and for briefly opened files.
+	// use half. The remainder is for HTTP, the index and briefly opened files.
 	poolShare = 3
 	// poolFDsMax caps the pool when the process limit is very high. More descriptors would only use
 	// kernel memory.
@@ -49,14 +49,14 @@ func NewPool(inner FS, fdsMax int) *Pool {
 	return p
 }
 
-// fdsForLogs returns the descriptor limit for this process's log files. The Go runtime has already
-// raised the soft limit to its maximum.
-func fdsForLogs() int {
+// ShareOfFDs returns this process's descriptor limit divided by divisor, but at most fdsMax. The Go
+// runtime has already raised the soft limit to its maximum.
+func ShareOfFDs(divisor, fdsMax uint64) int {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
-		return poolFDsMax // If this is too high, failed opens trigger eviction.
+		return int(fdsMax) // If this is too high, failed opens trigger eviction.
 	}
-	return int(min(limit.Cur/poolShare, poolFDsMax))
+	return int(min(limit.Cur/divisor, fdsMax))
 }
 
 // FDs returns the number of descriptors that log files hold, and their limit.
