@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -23,7 +24,7 @@ func register(d *Directory, from GroupID, ids ...string) *LookupResult {
 // holder.
 func TestDirectoryMissesNoHolder(t *testing.T) {
 	groups, answers := []GroupID{2, 5, 9}, 0
-	for seed := range uint64(200) {
+	for seed := range seeds.First(200) {
 		rng, d := rand.New(rand.NewPCG(seed, 0)), NewDirectory(groups)
 		has := map[GroupID][]string{}
 		var pages []func()
