@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	timerindex "github.com/chronosdb/chronosdb/timer/index"
 )
 
 // ctx returns a context that never ends, because waits are bounded by rounds.
@@ -229,7 +230,7 @@ func (o *scenario) offerTo(m *machine, l *message, raw batch.Batch) bool {
 // retriable are the errors for which a client sends a batch again.
 var retriable = []error{
 	partition.ErrNotLeader, partition.ErrUnknownPartition, partition.ErrNotEnoughReplicas, partition.ErrStorage,
-	partition.ErrClosed, partition.ErrOffline, context.Canceled,
+	partition.ErrClosed, partition.ErrOffline, timerindex.ErrFailed, context.Canceled,
 }
 
 // read returns the values in a replica, and compares its batches with all batches seen before.

@@ -30,6 +30,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // Errors that close the connection.
@@ -257,6 +258,9 @@ var mappings = []mapping{
 	{txn.ErrNotInTransaction, kerr.TransactionAbortable},
 	{txn.ErrNotFound, kerr.TransactionalIDNotFound},
 	{txn.ErrMarkerRejected, kerr.UnknownServerError}, // internal to the transaction coordinator
+
+	// The broker exits and rebuilds its index, so a retry succeeds there or at the next leader.
+	{index.ErrFailed, kerr.KafkaStorageError},
 
 	// log.
 	{log.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},

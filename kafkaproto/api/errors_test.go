@@ -22,6 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // TestEveryErrorHasACode parses the lower layers and checks that mappings has each exported
@@ -130,6 +131,7 @@ func TestCodes(t *testing.T) {
 		},
 		{errors.Join(groups.ErrCoordinatorNotAvailable, partition.ErrStorage), kerr.CoordinatorNotAvailable},
 		{errors.Join(groups.ErrCoordinatorNotAvailable, producers.ErrInvalidTxnState), kerr.InvalidTxnState},
+		{fmt.Errorf("schedule of partition 5: %w", index.ErrFailed), kerr.KafkaStorageError},
 		{errors.New("something internal"), kerr.UnknownServerError},
 	} {
 		if got := codeOf(c.err); got != c.want.Code {

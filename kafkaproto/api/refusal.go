@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // codeLevel is the level at which a Kafka error code is logged.
@@ -207,7 +208,7 @@ var fileErrors = []error{
 	journal.ErrClosed, journal.ErrFailed, journal.ErrNoSpace, journal.ErrFull, journal.ErrTooLarge,
 	journal.ErrCorrupt, journal.ErrNotRecovered, journal.ErrMissing, log.ErrOnlyStateOutdated,
 	metadata.ErrCorruptCommand, metadata.ErrCorruptSnapshot, metadata.ErrOutdated,
-	partition.ErrOffline, partition.ErrStorage, datadir.ErrInconsistent,
+	partition.ErrOffline, partition.ErrStorage, datadir.ErrInconsistent, index.ErrFailed,
 }
 
 func mayContainPath(err error) bool {

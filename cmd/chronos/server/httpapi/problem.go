@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // Problem is an error response in the problem details format of RFC 9457.
@@ -170,7 +171,8 @@ func problemOf(err error) *Problem {
 	case errors.Is(err, partition.ErrStorage), log.IsTransient(err):
 		return problemf(kindUnavailable,
 			"the server has run out of disk space or file descriptors; see /health")
-	case errors.Is(err, partition.ErrClosed), errors.Is(err, timer.ErrClosed):
+	case errors.Is(err, partition.ErrClosed), errors.Is(err, timer.ErrClosed),
+		errors.Is(err, index.ErrFailed):
 		return problemf(kindUnavailable, "the topic is being deleted, or the server is shutting down")
 	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, pending.ErrUnavailable),
 		queues.IsTransient(err):
