@@ -71,6 +71,9 @@ type leaderProgress struct {
 	term       raftgroup.Term
 	applied    raftgroup.Index
 	progressAt topology.Ticks // when the leader last committed an entry or had none outstanding
+	// hasRefused is set if a log has refused appends since progressAt. The log may accept them again
+	// while the leader still commits nothing, and the report must not call that a recovery.
+	hasRefused bool
 	// offline is the result of the last search for offline partitions; the next is due at searchAt.
 	offline  []metadata.PartitionNumber
 	searchAt topology.Ticks
@@ -91,7 +94,11 @@ func (b *Broker) addLeaderState(state *topology.MemberState, s *raftgroup.Status
 	}
 	l, now := b.leading[state.Group], b.now()
 	if l.term != s.Term || l.applied != s.Applied || s.Applied == s.Last || b.hangs() {
-		l.term, l.applied, l.progressAt = s.Term, s.Applied, now
+		l.term, l.applied, l.progressAt, l.hasRefused = s.Term, s.Applied, now, false
+	}
+	// A member avoids leadership while its reads fail, and keeps leading only if no other member can.
+	if m := b.Member(state.Group); m != nil && s.Condition == raftgroup.NotServing {
+		l.hasRefused = l.hasRefused || m.cannotAppend()
 	}
 	if m := b.Member(state.Group); m != nil && m.hasFailed.Load() && now >= l.searchAt {
 		l.offline, l.searchAt = m.offlinePartitions(), now+offlineSearchTicks
@@ -104,11 +111,8 @@ func (b *Broker) addLeaderState(state *topology.MemberState, s *raftgroup.Status
 		state.CaughtUp = membersOf(s.CaughtUp)
 	}
 	state.CommitsNothing = now-l.progressAt >= commitTimeout
+	state.CannotAppend = l.hasRefused
 	state.Offline = l.offline[:min(len(l.offline), offlineNamedMax)]
-	// A member avoids leadership while its reads fail, and keeps leading only if no other member can.
-	if m := b.Member(state.Group); m != nil && s.Condition == raftgroup.NotServing {
-		state.CannotAppend = m.cannotAppend()
-	}
 	state.OfflineCount = len(l.offline)
 }
 
