@@ -82,8 +82,8 @@ func (s *Schedule) ListIDs(
 	})
 }
 
-// eachIDFrom calls add with the IDs that each finds in a log from an offset on. It fails if the
-// disk no longer has that.
+// eachIDFrom calls add with the IDs that each finds in a log from an offset on. It fails if that
+// offset is not on the local disk.
 func eachIDFrom(
 	l *log.Log, from Offset, each func(batch.Batch, func(id []byte)) error, add func([]byte) error,
 ) error {

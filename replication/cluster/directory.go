@@ -135,9 +135,10 @@ func (r *remote) findHolders(
 				return nil, false, nil
 			}
 			for _, k := range h.IDs {
-				if uint(k) < uint(len(owned[q.group])) {
-					held[h.Group] = append(held[h.Group], owned[q.group][k])
+				if uint(k) >= uint(len(owned[q.group])) { // A malformed response rules out no group.
+					return nil, false, nil
 				}
+				held[h.Group] = append(held[h.Group], owned[q.group][k])
 			}
 		}
 	}
