@@ -174,8 +174,8 @@ func (h *host) Siblings(id metadata.TopicID, g metadata.ReplicaGroupID) (*partit
 	return nil, len(slots)
 }
 
-// hasForcedRecovery reports whether a Raft group may have gone back to older logs, and so have IDs
-// that the directories lack. Linking the siblings again resets those.
+// hasForcedRecovery reports whether a Raft group may have gone back to older logs. Linking the
+// siblings again drops the marks that they know of the longer logs.
 func hasForcedRecovery(old, image *metadata.Image) bool {
 	return slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 		was := old.ReplicaGroup(g.ID)

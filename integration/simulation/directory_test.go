@@ -2,12 +2,14 @@ package simulation
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/replication"
+	brokers "github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 )
 
@@ -178,4 +180,48 @@ func TestABypassingLookupRacesWithARegistration(t *testing.T) {
 			o.until("all are acknowledged", func() bool { return o.clients == 0 })
 		})
 	}
+}
+
+// The recovered Raft group could have IDs that its listing lacked, and lead before an owner has the new metadata.
+func TestARecoveryResetsTheDirectoriesBeforeItCommits(t *testing.T) {
+	inFleetOfFive(t, func(o *scenario, m []*machine) {
+		o.usesDirectories = true
+		for _, one := range m {
+			one.broker.ForceDirectories(&o.directoryHits)
+		}
+		spec := onBrokers("t", 2, 3, 1)
+		spec.Assignment[1] = []int32{4, 5, 1}
+		topic, sent := o.create(m[0], spec).ID, 0
+		post := func() *task { // Partition 0 gets and owns the ID.
+			for sent++; recordid.OwnerOf(fmt.Sprint("id", sent), 2) != 0; {
+				sent++
+			}
+			return o.post(&message{topic: topic, id: fmt.Sprint("id", sent)})
+		}
+		for o.directoryHits.Load() == 0 && sent < 500 {
+			o.finish("an ID is acknowledged", post())
+		}
+		o.wipeAll(m[3], m[4])
+		o.finish("an ID needs only its owner", post())
+
+		plan, _ := o.tryPlan(m[1], m[3], m[4])
+		isSuspended := false
+		o.delays = func(f frame) bool {
+			isSuspended = isSuspended || bytes.Contains(f.data, []byte("recovery suspend"))
+			return isSuspended && bytes.Contains(f.data, []byte("recovery holdings"))
+		}
+		if err := o.tryRecover(m[1], plan); !errors.Is(err, brokers.ErrRecoveryInterrupted) {
+			o.fail("the recovery is not interrupted: %v", err)
+		}
+		o.delays = nil
+		before, waiting := o.directoryHits.Load(), post()
+		o.rounds(5)
+		if o.directoryHits.Load() != before {
+			o.fail("a directory from before the suspension has answered")
+		}
+		o.mustRecover(m[1], m[3], m[4])
+		o.finish("the ID is acknowledged", waiting)
+		o.machines = m[:3]
+		o.wantThreeReplicas()
+	})
 }

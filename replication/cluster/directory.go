@@ -38,6 +38,18 @@ func (r *remote) ForgetDirectory() {
 	r.listings.Add(1) // Another leader may have come between.
 }
 
+// forgetDirectories precedes a forced recovery, which may bring back IDs that no listing has had.
+// The recovered Raft groups can lead before this broker learns of that from the metadata.
+func (b *Broker) forgetDirectories() {
+	for t := range b.host.Image().EachTopic() {
+		for i := range t.Partitions {
+			if _, r, err := b.siblingsOf(t.ID, len(t.Partitions), t.Partitions[i].Group); err == nil {
+				r.ForgetDirectory()
+			}
+		}
+	}
+}
+
 // resetDirectories precedes a lookup that registers nothing. That resets the directories too, but
 // too late: another batch could register after this one has asked its Raft group, and before it
 // has reached the owner. No directory is complete again until this Raft group lists its IDs.

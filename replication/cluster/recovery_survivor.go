@@ -72,6 +72,7 @@ func (b *Broker) serveRecovery() {
 			})
 		})
 	suspendMethod.Serve(b, func(ctx context.Context, s *suspendRequest) (struct{}, error) {
+		defer b.forgetDirectories()
 		return struct{}{}, b.writeToGroups(ctx, s.Term, s.Groups, func(g *raftgroup.Group) error {
 			return g.Suspend(raftgroup.Term(s.Term))
 		})
