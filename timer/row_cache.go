@@ -209,7 +209,7 @@ type rowSummary struct {
 }
 
 func newRowSummary() *rowSummary {
-	return &rowSummary{pins: idfilter.NewBounded(pinFilterBytesMax)}
+	return &rowSummary{pins: idfilter.NewBounded(0, pinFilterBytesMax)}
 }
 
 func (m *rowSummary) add(r *index.Row) {
