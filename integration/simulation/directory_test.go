@@ -215,7 +215,7 @@ func TestARecoveryResetsTheDirectoriesBeforeItCommits(t *testing.T) {
 		}
 		o.delays = nil
 		before, waiting := o.directoryHits.Load(), post()
-		o.rounds(5)
+		o.rounds(200) // The client tries random brokers, and backs off.
 		if o.directoryHits.Load() != before {
 			o.fail("a directory from before the suspension has answered")
 		}
