@@ -1,5 +1,6 @@
 import { URLSearchParams } from 'node:url';
 
+import type { Batcher } from './batcher.js';
 import { noteCancellation } from './chain.js';
 import { InvalidError, checkNames } from './errors.js';
 import { type HandleOptions, Handling } from './handling.js';
@@ -20,6 +21,8 @@ import {
 import { type History, type JobStatus, statusOf } from './status.js';
 import { type ClientOptions, Transport } from './transport.js';
 import { type Worker, type WorkerOptions, drain, work } from './worker.js';
+import type { Workflow } from './workflow.js';
+import { Workflows, requestsOf } from './workflows.js';
 
 export interface WorkOptions<T = unknown> extends HandleOptions, WorkerOptions<T> {}
 
@@ -88,6 +91,7 @@ export class Client {
   readonly #transport: Transport;
   /** The calls for a topic keep their order, from whichever Queue they come. */
   readonly #producers = new Map<string, Producer>();
+  readonly #runRequests = new Map<string, Batcher>();
 
   /** @param urls The HTTP address of the server, or those of several brokers, in a list or with commas. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
@@ -99,14 +103,18 @@ export class Client {
   queue<T = unknown>(name: string, options: { group?: string | undefined } = {}): Queue<T> {
     checkNames(options, ['group'], InvalidError);
     const { group = name } = options;
-    for (const one of [name, group]) {
-      if (typeof one !== 'string' || ['', '.', '..'].includes(one)) {
-        throw new InvalidError(`"${one}" cannot be the name of a queue or of a group`);
-      }
-    }
+    [name, group].forEach(checkQueueName);
     const producer = this.#producers.get(name) ?? new Producer(this.#transport, name);
     this.#producers.set(name, producer);
     return new Queue(name, group, this.#transport, producer);
+  }
+
+  /** Names a workflow queue. Only its workers need the list of its workflows. */
+  workflows(name: string, workflows: readonly Workflow[] = []): Workflows {
+    checkQueueName(name);
+    const requests = this.#runRequests.get(name) ?? requestsOf(this.#transport, name);
+    this.#runRequests.set(name, requests);
+    return new Workflows(name, workflows, this.#transport, requests);
   }
 
   /**
@@ -238,6 +246,12 @@ export class Queue<T = unknown> {
     const { concurrency, ...shared } = options;
     const handling = new Handling(this.#transport, this.group, undefined, handler, { concurrency });
     return [[handling], shared as WorkerOptions];
+  }
+}
+
+function checkQueueName(name: string): void {
+  if (typeof name !== 'string' || ['', '.', '..'].includes(name)) {
+    throw new InvalidError(`"${name}" cannot be the name of a queue or of a group`);
   }
 }
 

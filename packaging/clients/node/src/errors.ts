@@ -63,7 +63,7 @@ const URL_ADVICE =
   "give the URL of the server's --http-addr (port 8080 by default), not of its Kafka port, " +
   'and check whether it needs http:// or https://';
 /** The requests that name only one queue, so that nothing else can be missing. */
-const QUEUE_IN_PATH = /(?<=^queues\/)[^/]+(?=\/(records|receive)$)|(?<=\?topic=)[^&]+/;
+const QUEUE_IN_PATH = /(?<=^queues\/)[^/]+(?=\/(records|receive|runs)$)|(?<=\?topic=)[^&]+/;
 
 /** Explains a response that is not the success of a ChronosDB server. */
 export function responseError(

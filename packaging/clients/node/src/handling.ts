@@ -31,6 +31,7 @@ export class Handling {
     readonly topic: string | undefined,
     readonly handler: Handler<never>,
     options: HandleOptions,
+    readonly hasRuns = false,
   ) {
     checkNames(options, ['concurrency'], InvalidError);
     if (typeof handler !== 'function') throw new InvalidError('the handler must be a function');
@@ -49,6 +50,8 @@ export class Handling {
 export interface Group {
   name: string;
   slots: number;
+  /** Whether it is a workflow queue. */
+  hasRuns: boolean;
   /** By the topic of their Handling. */
   handlers: Map<string | undefined, Handler>;
 }
@@ -59,12 +62,15 @@ export function groupsOf(transport: Transport, handlings: readonly Handling[]): 
     throw new InvalidError('give a list of queues with their handlers, as in [mails.handle(send)]');
   }
   const groups = new Map<string, Group>();
-  for (const { group: name, topic, handler, concurrency, transport: own } of handlings) {
+  for (const { group: name, topic, handler, concurrency, hasRuns, transport: own } of handlings) {
     if (own !== transport) throw new InvalidError(`the queue ${topic} belongs to another client`);
-    const group = groups.get(name) ?? { name, slots: 0, handlers: new Map() };
+    const group = groups.get(name) ?? { name, slots: 0, hasRuns, handlers: new Map() };
     groups.set(name, group);
     if (group.handlers.has(topic)) {
       throw new InvalidError(`the queue ${topic} has two handlers; give it one`);
+    }
+    if (group.hasRuns !== hasRuns) {
+      throw new InvalidError(`${name} is a workflow queue, so no other queue can be in its group`);
     }
     group.handlers.set(topic, handler as Handler);
     group.slots += concurrency;

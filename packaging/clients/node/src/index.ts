@@ -26,3 +26,7 @@ export type {
 export type { JobState, JobStatus } from './status.js';
 export type { ClientOptions } from './transport.js';
 export type { Worker, WorkerOptions } from './worker.js';
+export { ChildError, RunCancelled, RunFailed, StepError, workflow } from './workflow.js';
+export type { EndState, Run, Signal, Step, StepOptions, Workflow } from './workflow.js';
+export { Workflows } from './workflows.js';
+export type { RunState, RunStatus, StartOptions, WorkflowSettings } from './workflows.js';

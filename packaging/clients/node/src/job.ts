@@ -1,6 +1,7 @@
 import { inspect, types } from 'node:util';
 
 import type { Duration } from './record.js';
+import type { ReceivedRun, Retry } from './turn.js';
 import { describeRounding } from './value.js';
 
 /** One attempt of a job. */
@@ -112,6 +113,9 @@ export interface Received {
   value?: string;
   value_base64?: string;
   headers?: { name: string; value?: string; value_base64?: string }[];
+  run?: ReceivedRun;
+  /** Comes with the poll of a workflow queue. */
+  retry?: Retry | undefined;
 }
 
 function textOrBytes(text?: string, base64?: string): string | Uint8Array | undefined {
@@ -134,6 +138,10 @@ export class Attempt<T = unknown> implements Job<T> {
   readonly deadline?: Date;
   /** Names the job in all its attempts. */
   readonly position: string;
+  /** A commit has ended the turn of the job's run, so the server needs no outcome. */
+  isSettled = false;
+  /** A run should begin no further step. */
+  isWorkerClosing = false;
   readonly #received: Received;
   #abort?: AbortController;
   #parsed?: { data: T };

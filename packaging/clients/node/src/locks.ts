@@ -189,6 +189,7 @@ export class Locks {
   }
 
   #stop(job: Attempt, kind: Stop, why: string): void {
+    if (job.isSettled && kind !== 'overdue') return;
     if (!job.stopped) this.#transport.log(`stopping ${job}: ${why}`);
     job.stop(kind, why);
   }

@@ -84,7 +84,7 @@ const ADD_OPTIONS = [...JOB_OPTIONS, 'tx'];
 const RENAMED: Record<string, string> = { delay: 'in', at: 'due', deadline: 'expire' };
 const DURATIONS = new Set(
   'delay jitter every maxLateness backoff backoffMax lock timeout deadLetterRetention'.split(' '),
-);
+).add('retention');
 
 const TIMES = new Set(['at', 'deadline', 'start', 'until']);
 const PLAIN_DURATION = /^(?=.)(\d+w)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?(\d+ms)?$|^\d+\.\d+(w|d|h|m|s)$/;
@@ -94,6 +94,38 @@ const DELAY_MAX_MS = 1e12;
 
 export function durationText(duration: Duration): string {
   return typeof duration === 'number' ? `${Math.ceil(duration)}ms` : duration;
+}
+
+const UNITS_MS = { w: 604_800_000, d: 86_400_000, h: 3_600_000, m: 60_000, s: 1000, ms: 1 };
+
+/** A wait that is computed from a point in time may have become negative, which counts as 0. */
+export function durationMs(name: string, duration: Duration): number {
+  let ms = typeof duration === 'number' ? duration : NaN;
+  if (typeof duration === 'string' && PLAIN_DURATION.test(duration)) {
+    const terms = [...duration.matchAll(/([\d.]+)(ms|\w)/g)];
+    ms = terms.reduce((sum, [, n, unit]) => sum + Number(n) * UNITS_MS[unit as 'ms'], 0);
+  }
+  if (ms < DELAY_MAX_MS) return Math.max(Math.ceil(ms), 0);
+  const advice = 'give a duration such as "14d" or "1h30m", or its milliseconds';
+  throw new InvalidError(`${name} is ${inspect(duration, { depth: 0 })}; ${advice}`);
+}
+
+/** JSON.stringify escapes a surrogate only if it has no partner. */
+const LONE_SURROGATE = /(?<!\\)(?:\\\\)*\\ud[89a-f]/;
+
+/** Encodes a value of a run, with null for undefined. */
+export function jsonOf(name: string, value: unknown = null, bytesMax = 1 << 20): string {
+  checkValue(name, value);
+  const json = JSON.stringify(value);
+  const bytes = Buffer.byteLength(json);
+  if (bytes > bytesMax) {
+    const advice = 'store it elsewhere, and pass its name';
+    throw new InvalidError(`${name} has ${bytes} bytes, and the limit is ${bytesMax}; ${advice}`);
+  }
+  if (LONE_SURROGATE.test(json)) {
+    throw new InvalidError(`${name} has half of a surrogate pair; call toWellFormed on its text`);
+  }
+  return json;
 }
 
 /** Returns options under the server's names, without those that are not set. */

@@ -44,6 +44,7 @@ type OnRefusal = (refusal: InvalidError) => void;
 interface Polled extends Terms {
   jobs: Received[];
   results?: Settled[];
+  retry?: Received['retry'];
 }
 
 const IDLE_WAIT_MS = 20_000;
@@ -110,6 +111,7 @@ export class Runner {
   /** Ends `pollUntilClosed`. */
   close(): void {
     this.#closing.set();
+    for (const job of this.#running.values()) job.isWorkerClosing = true;
     this.#wake();
   }
 
@@ -117,7 +119,8 @@ export class Runner {
   async runNext(): Promise<number> {
     this.#isPollNext = false;
     const sentAt = now();
-    const request = { path: `${this.#path}/receive`, body: '{}' };
+    const body = this.#group.hasRuns ? '{"runs":true}' : '{}';
+    const request = { path: `${this.#path}/receive`, body };
     const polled = await this.#transport.call<Polled>(request);
     const [job] = polled.jobs;
     if (!job) return 0;
@@ -176,7 +179,8 @@ export class Runner {
     const carried = this.#completed.splice(0);
     const waitMs = carried.length > 0 ? CARRYING_WAIT_MS : IDLE_WAIT_MS;
     const complete = carried.map((job) => job.receipt);
-    const body = JSON.stringify({ max: this.#freeSlots(), wait: `${waitMs}ms`, complete });
+    const fields = this.#group.hasRuns ? { runs: true } : { complete };
+    const body = JSON.stringify({ max: this.#freeSlots(), wait: `${waitMs}ms`, ...fields });
     const sentAt = now();
     let polled: Polled;
     try {
@@ -210,6 +214,7 @@ export class Runner {
     const jobs: Attempt[] = [];
     const passed: Attempt[] = [];
     for (const received of polled.jobs) {
+      if (received.run) received.retry = polled.retry;
       const job = new Attempt(received);
       (this.#admit(job) ? jobs : passed).push(job);
     }
@@ -260,7 +265,14 @@ export class Runner {
     this.#running.delete(job.position);
     this.#stuck.delete(job);
     if (suspect === job) suspect = undefined;
-    if (job.stopped === 'overdue') {
+    if (job.isSettled) {
+      if (failure) {
+        this.#unexpected ??= failure;
+        this.#transport.log(
+          `around has failed after the turn of ${job}: ${reasonOf(failure.error)}`,
+        );
+      }
+    } else if (job.stopped === 'overdue') {
       this.#unexpected ??= { error: new Error(`${job} has failed: ${OVERDUE}`) };
       this.#sendFailure(job, OVERDUE);
     } else if (job.stopped === 'interrupted') {

@@ -3,10 +3,11 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 
 import { Client } from './client.js';
-import { ChronosError, ConfigError, checkNames } from './errors.js';
-import { type Duration, durationText } from './record.js';
+import { ChronosError, ConfigError, InvalidError, checkNames } from './errors.js';
+import { type Duration, durationMs, durationText } from './record.js';
 import { type ClientOptions, Transport } from './transport.js';
 import { checkNextTick, clearTimeout, setTimeout } from './waiting.js';
+import type { Workflows } from './workflows.js';
 
 export interface ServerOptions extends Pick<ClientOptions, 'logger'> {
   /** The server's program. The default is `chronos` on the PATH. */
@@ -21,8 +22,11 @@ export interface TestServer {
   readonly url: string;
   /** The address for Kafka clients. */
   readonly bootstrap: string;
-  /** Moves the server's clock forward. The jobs that were due meanwhile are then ready. */
-  advance(by: Duration): Promise<void>;
+  /**
+   * Moves the server's clock forward. The jobs that were due meanwhile are then ready. With `drain`,
+   * it drains that workflow queue first, at each due time on the way, and at the end.
+   */
+  advance(by: Duration, options?: { drain?: Workflows | undefined }): Promise<void>;
   /** Returns the server's time, from which a test must compute due times. */
   now(): Promise<Date>;
   /**
@@ -41,6 +45,7 @@ interface Addresses {
 
 const START_MS = 60_000;
 const ADVANCE_MS = 300_000;
+const STUCK_RECORD_MS = 1000;
 const OUTPUT_CHARACTERS_MAX = 4000;
 /** A flag overrides a variable, but not an earlier flag. */
 const ADDRESSES = { CHRONOS_KAFKA_ADDR: '127.0.0.1:0', CHRONOS_HTTP_ADDR: '127.0.0.1:0' };
@@ -73,13 +78,13 @@ export async function startServer(options: ServerOptions = {}): Promise<TestServ
     client: new Client(url, { logger }),
     url,
     bootstrap: kafka_addr,
-    async advance(by) {
-      // It is not retried, because the clock would move twice.
-      const body = JSON.stringify({ by: durationText(by) });
-      await transport.attempt({ path: 'clock/advance', body, limitMs: ADVANCE_MS });
+    async advance(by, options = {}) {
+      checkNames(options, ['drain'], InvalidError);
+      if (options.drain) await advanceDraining(transport, durationMs('by', by), options.drain);
+      else await advance(transport, by);
     },
     async now() {
-      return new Date((await transport.call<{ now_ms: number }>({ path: 'clock' })).now_ms);
+      return new Date(await readClock(transport));
     },
     forwardOutbox(databaseUrl) {
       const flags = ['--create-table', '--once', '--bootstrap', kafka_addr];
@@ -98,6 +103,33 @@ export async function startServer(options: ServerOptions = {}): Promise<TestServ
       await exited;
     },
   };
+}
+
+async function readClock(transport: Transport): Promise<number> {
+  return (await transport.call<{ now_ms: number }>({ path: 'clock' })).now_ms;
+}
+
+async function advance(transport: Transport, by: Duration): Promise<void> {
+  // It is not retried, because the clock would move twice.
+  const body = JSON.stringify({ by: durationText(by) });
+  await transport.attempt({ path: 'clock/advance', body, limitMs: ADVANCE_MS });
+}
+
+async function advanceDraining(transport: Transport, ms: number, queue: Workflows): Promise<void> {
+  const path = `schedules?topic=${encodeURIComponent(queue.name)}&limit=1`;
+  await queue.drain();
+  // The clock also runs by itself, so only the jumps count. They reach a deadline that is `ms` away.
+  for (let leftMs = ms; leftMs > 0;) {
+    const { schedules } = await transport.call<{ schedules: { due_ms: number }[] }>({ path });
+    const untilMs = (schedules[0]?.due_ms ?? Infinity) - (await readClock(transport));
+    const jumpMs = Math.min(Math.max(untilMs, 1), leftMs);
+    await advance(transport, jumpMs);
+    leftMs -= jumpMs;
+    // An overdue record that gives no turn is paused, and would hold the clock back.
+    if ((await queue.drain()) === 0 && untilMs < -STUCK_RECORD_MS && leftMs > 0) {
+      return advance(transport, leftMs);
+    }
+  }
 }
 
 /** Reads the server's log until it names the ports. */

@@ -69,6 +69,9 @@ const SUCCESS_FIELDS: Record<string, string> = {
   fail: 'results',
   defer: 'results',
   extend: 'results',
+  commit: 'results',
+  runs: 'results',
+  run: 'state',
 };
 
 function parseUrl(text: string): string {

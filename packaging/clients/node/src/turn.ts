@@ -1,0 +1,473 @@
+// Replays a workflow for one job, and commits what is new.
+import { AsyncLocalStorage } from 'node:async_hooks';
+
+import { type Batcher, ENTRIES_MAX, type Part, countFitting } from './batcher.js';
+import { InvalidError, UnavailableError, checkNames } from './errors.js';
+import { type Attempt, Defer, FinalError, RetryError, reasonOf } from './job.js';
+import { type Duration, durationMs, jsonOf } from './record.js';
+import { nextTurn } from './waiting.js';
+import {
+  ChildError,
+  type EndState,
+  type Run,
+  RunCancelled,
+  type Signal,
+  type Step,
+  StepError,
+  type StepOptions,
+  type Workflow,
+  checkName,
+  nameOf,
+} from './workflow.js';
+
+type Call = 'step' | 'sleep' | 'wait' | 'map';
+type Outcome = { value?: unknown; error?: string; signal?: number; cancelled?: boolean };
+type Timer = { call: Call; name: string; index: number; after_ms: number };
+type Unsent = Part & { field: 'values' | 'children' };
+
+interface Value {
+  kind: string;
+  call?: Call;
+  name?: string;
+  index?: number;
+  sequence: number;
+  state?: EndState;
+  data: unknown;
+}
+
+/** The run of a job. */
+export interface ReceivedRun {
+  id: string;
+  workflow: string;
+  version?: number;
+  due_ms: number;
+  revision: string;
+  inputs: number;
+  cancelled?: boolean;
+  progress?: unknown;
+  values: Value[];
+}
+
+/** The defaults of steps. */
+export interface Retry {
+  attempts: number;
+  backoff_ms: number;
+  backoff_factor: number;
+  backoff_max_ms: number;
+  backoff_jitter: number;
+}
+
+const PROGRESS_BYTES_MAX = 1024;
+const ERROR_CHARACTERS_MAX = 4096;
+/** Leaves room for the run's result in a request of 4 MiB. */
+const COMMIT_BYTES_MAX = 2 << 20;
+const STEP_OPTIONS = ['attempts', 'backoff', 'backoffFactor', 'backoffMax', 'backoffJitter'];
+
+/** The turn in whose step the caller is. */
+const stepOwner = new AsyncLocalStorage<Turn>();
+
+const never = () => new Promise<never>(() => {});
+const keyOf = (kind: string, call = '', name = '', index = 0) => `${kind}/${call}/${index}/${name}`;
+
+function textOf(thrown: unknown): string {
+  const text = thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : reasonOf(thrown);
+  return text.slice(0, ERROR_CHARACTERS_MAX).toWellFormed();
+}
+
+function valueOf(kind: string, call: Call, name: string, data: string, index = 0): Unsent {
+  const label = JSON.stringify({ kind, call, name, index }).slice(0, -1);
+  return { field: 'values', json: `${label},"data":${data}}`, entries: 1 };
+}
+
+function rulesOf(options: StepOptions, defaults: Retry) {
+  checkNames(options, STEP_OPTIONS, InvalidError);
+  const { attempts = defaults.attempts, backoffFactor = defaults.backoff_factor } = options;
+  const { backoffJitter = defaults.backoff_jitter } = options;
+  if (!(Number.isInteger(attempts) && attempts >= 1 && backoffFactor >= 1 && backoffJitter >= 0)) {
+    throw new InvalidError('give attempts and backoffFactor from 1, and backoffJitter from 0');
+  }
+  const firstMs = durationMs('backoff', options.backoff ?? defaults.backoff_ms);
+  const maxMs = durationMs('backoffMax', options.backoffMax ?? defaults.backoff_max_ms);
+  function backoffMs(attempt: number): number {
+    const ms = Math.min(firstMs && firstMs * backoffFactor ** (attempt - 1), maxMs);
+    return Math.ceil(Math.max(ms, firstMs) * (1 + backoffJitter * Math.random()));
+  }
+  return { attempts, backoffMs };
+}
+
+/**
+ * The workflow's calls only note what they need. The loop in `play` alone commits, lets steps begin
+ * and ends the turn, so a run has one commit in flight. A call that must wait never resolves.
+ */
+export class Turn {
+  readonly #job: Attempt;
+  readonly #run: ReceivedRun;
+  readonly #workflow: Workflow;
+  readonly #commits: Batcher;
+  readonly #log: (message: string) => void;
+  readonly #stored = new Map<string, Value>();
+  readonly #signals: Value[] = [];
+  /** The sequences of the signals that waits have consumed. */
+  readonly #consumed = new Set<number>();
+  readonly #called = new Set<string>();
+  readonly #open = new Set<string>();
+  readonly #unsent: Unsent[] = [];
+  /** Failed attempts are stored with their timers, so that no crash shortens a backoff. */
+  readonly #failures: Unsent[] = [];
+  /** Each lets a step begin. */
+  readonly #ready: (() => void)[] = [];
+  #running = 0;
+  #revision: string;
+  #progress?: string;
+  #storedProgress?: string;
+  #isCancelled: boolean;
+  #hasRaisedCancellation = false;
+  #cancelsChildren = false;
+  /** After a call has thrown, the workflow may have left that call's siblings behind. */
+  #hasThrown = false;
+  /** Is set once a call waits. */
+  #timers?: Timer[];
+  #end?: string;
+  /** Fails the job's attempt, even if the workflow catches it. */
+  #fault?: { error: unknown };
+  #isOver = false;
+  #wake = () => {};
+
+  constructor(job: Attempt, workflow: Workflow, commits: Batcher, log: (text: string) => void) {
+    [this.#job, this.#workflow, this.#commits, this.#log] = [job, workflow, commits, log];
+    const run = (this.#run = job.received.run!);
+    this.#revision = run.revision;
+    this.#isCancelled = run.cancelled ?? false;
+    this.#progress = this.#storedProgress = JSON.stringify(run.progress);
+    for (const value of run.values) {
+      if (value.kind === 'signal') this.#signals.push(value);
+      else this.#stored.set(keyOf(value.kind, value.call, value.name, value.index), value);
+      if (value.kind !== 'outcome') continue;
+      const { signal, cancelled } = value.data as Outcome;
+      if (signal !== undefined) this.#consumed.add(signal);
+      if (cancelled) this.#hasRaisedCancellation = true;
+    }
+  }
+
+  /** Never settles while a step runs, because that needs the job's slot and lock. */
+  async play(): Promise<void> {
+    const job = this.#job;
+    job.signal.addEventListener('abort', () => this.#wake());
+    void this.#callWorkflow();
+    for (;;) {
+      await nextTurn(); // The workflow goes as far as it can.
+      const isHalted = job.stopped || job.isSettled || this.#fault;
+      const isDone = this.#end || (this.#timers && this.#ready.length === 0);
+      const isUnwanted = job.isWorkerClosing && this.#ready.length > 0;
+      if (this.#running === 0 && (isHalted || isDone || isUnwanted)) break;
+      if (this.#hasNews()) await this.#flush();
+      else if (this.#ready.length > 0 && !isHalted && !isDone && !isUnwanted) {
+        for (const begin of this.#ready.splice(0)) begin();
+      } else await new Promise<void>((resolve) => (this.#wake = resolve));
+    }
+    this.#isOver = true;
+    await this.#flush(job.stopped || this.#fault ? undefined : this.#lastField());
+    if (job.isSettled) return;
+    if (this.#fault) throw this.#fault.error;
+    job.stop('interrupted', 'the worker is closing');
+  }
+
+  #lastField(): Part | undefined {
+    if (this.#end) return { json: `"end":${this.#end}`, entries: 0 };
+    if (!this.#timers || this.#ready.length > 0) return undefined;
+    this.#unsent.push(...this.#failures);
+    const suspend = `"suspend":${JSON.stringify({ timers: this.#timers })}`;
+    const json = `"cancel_children":${this.#cancelsChildren},${suspend}`;
+    return { json, entries: this.#timers.length };
+  }
+
+  async #callWorkflow(): Promise<void> {
+    const { id, version } = this.#run;
+    const run: Run = {
+      id,
+      data: this.#find('data')?.data,
+      version: version || this.#workflow.version,
+      step: (name, fn, options = {}) =>
+        this.#call('step', name, () => this.#step(name, fn, options)),
+      sleep: (name, duration) => this.#call('sleep', name, () => this.#sleep(name, duration)),
+      wait: (name, signals, options = {}) =>
+        this.#call('wait', name, () => this.#wait(name, signals, options)),
+      map: (name, child, items) => this.#call('map', name, () => this.#map(name, child, items)),
+      call: (name, child, data) =>
+        this.#call('map', name, async () => (await this.#map(name, child, [data]))[0]),
+      progress: (value) => {
+        this.#progress = jsonOf('the progress', value, PROGRESS_BYTES_MAX);
+        this.#wake();
+      },
+    };
+    try {
+      const result = await this.#workflow.fn(run as Run<never>);
+      const [open] = this.#open;
+      if (open && !this.#hasThrown) throw new InvalidError(`the workflow has not awaited ${open}`);
+      this.#end = `{"state":"completed","data":${jsonOf('the result', result)}}`;
+    } catch (error) {
+      if (error instanceof RunCancelled) {
+        this.#end = '{"state":"cancelled"}';
+      } else if ([StepError, ChildError, FinalError].some((Kind) => error instanceof Kind)) {
+        this.#end = JSON.stringify({ state: 'failed', data: { error: textOf(error) } });
+      } else {
+        this.#fault ??= { error };
+      }
+    }
+    this.#wake();
+  }
+
+  #call<R>(call: Call, name: string, body: () => Promise<unknown>): Promise<R> {
+    const title = `${call} ${JSON.stringify(name)}`;
+    const isNested = stepOwner.getStore() === this;
+    const promise = (async () => {
+      if (!isNested && (this.#isOver || this.#fault)) return never();
+      try {
+        if (isNested) throw new InvalidError(`${title} is inside a step; calls do not nest`);
+        checkName(`the name of a ${call}`, name);
+        this.#enter(call, title);
+        if (this.#outcome(call, name)?.cancelled) throw new RunCancelled();
+        return await body();
+      } catch (error) {
+        this.#hasThrown = true;
+        if (![StepError, ChildError, RunCancelled].some((Kind) => error instanceof Kind)) {
+          this.#fault ??= { error };
+        }
+        throw error;
+      } finally {
+        this.#open.delete(title);
+        this.#wake();
+      }
+    })();
+    promise.catch(() => {}); // The workflow may await it later, or be suspended before that.
+    return promise as Promise<R>;
+  }
+
+  #enter(call: Call, title: string): void {
+    if (this.#called.has(title)) {
+      throw new InvalidError(`${title} is repeated; give each call a name of its own`);
+    }
+    const [other] = this.#open;
+    const isBesideSteps = other?.startsWith('step') && (call === 'step' || this.#hasThrown);
+    if (other && !isBesideSteps) {
+      throw new InvalidError(`${title} is beside ${other}; only steps may run concurrently`);
+    }
+    this.#called.add(title);
+    this.#open.add(title);
+  }
+
+  #find(kind: string, call?: Call, name?: string, index?: number): Value | undefined {
+    return this.#stored.get(keyOf(kind, call, name, index));
+  }
+
+  #outcome(call: Call, name: string): Outcome | undefined {
+    return this.#find('outcome', call, name)?.data as Outcome | undefined;
+  }
+
+  #store(call: Call, name: string, json: string): Outcome {
+    this.#unsent.push(valueOf('outcome', call, name, json));
+    return JSON.parse(json) as Outcome;
+  }
+
+  #hasPassed(call: Call, name: string, index = 0): boolean {
+    const deadline = this.#find('deadline', call, name, index);
+    return deadline !== undefined && (deadline.data as number) <= this.#run.due_ms;
+  }
+
+  #suspend(timer?: Timer): Promise<never> {
+    this.#timers ??= [];
+    if (timer) this.#timers.push(timer);
+    this.#wake();
+    return never();
+  }
+
+  #mustCancel(): boolean {
+    return this.#isCancelled && !this.#hasRaisedCancellation;
+  }
+
+  #checkCancellation(call: Call, name: string): void {
+    if (!this.#mustCancel()) return;
+    // The other steps of a Promise.all get it too, or they would run beside the compensation.
+    void Promise.resolve().then(() => (this.#hasRaisedCancellation = true));
+    this.#store(call, name, '{"cancelled":true}');
+    throw new RunCancelled();
+  }
+
+  async #step(name: string, fn: (step: Step) => unknown, options: StepOptions): Promise<unknown> {
+    if (typeof fn !== 'function') throw new InvalidError(`step "${name}" needs a function`);
+    const { value, error } = this.#outcome('step', name) ?? (await this.#try(name, fn, options));
+    if (error !== undefined) throw new StepError(name, error);
+    return value;
+  }
+
+  async #try(name: string, fn: (step: Step) => unknown, options: StepOptions): Promise<Outcome> {
+    const job = this.#job;
+    const { attempts, backoffMs } = rulesOf(options, job.received.retry!);
+    this.#checkCancellation('step', name);
+    let [index, attempt] = [0, 1];
+    for (let failure; (failure = this.#find('failure', 'step', name, index + 1)); index++) {
+      if (!(failure.data as { deferred?: boolean }).deferred) attempt++;
+    }
+    if (index > 0 && !this.#hasPassed('step', name, index)) {
+      return this.#suspend({ call: 'step', name, index, after_ms: backoffMs(attempt - 1) });
+    }
+    await new Promise<void>((begin) => (this.#ready.push(begin), this.#wake()));
+    this.#checkCancellation('step', name); // A commit may have reported it meanwhile.
+    this.#running++;
+    const [ended] = await Promise.allSettled([
+      stepOwner.run(this, async () => fn({ attempt, signal: job.signal })),
+    ]);
+    this.#running--;
+    this.#wake();
+    // After its signal, a step may have returned with half of its work done.
+    if (job.stopped || (this.#fault && ended.status === 'rejected')) return never();
+    try {
+      if (ended.status === 'fulfilled') {
+        const value = jsonOf('the result', ended.value, (1 << 20) - '{"value":}'.length);
+        return this.#store('step', name, `{"value":${value}}`);
+      }
+      const error: unknown = ended.reason;
+      const isDeferred = error instanceof Defer;
+      if (!isDeferred) {
+        this.#log(`attempt ${attempt} of step "${name}" of ${job} has failed: ${reasonOf(error)}`);
+        if (error instanceof FinalError || attempt >= attempts) throw error;
+      }
+      const delay = isDeferred || error instanceof RetryError ? (error.delay ?? 0) : 0;
+      const after_ms = Math.max(
+        durationMs('the delay', delay),
+        isDeferred ? 0 : backoffMs(attempt),
+      );
+      const data = JSON.stringify(isDeferred ? { deferred: true } : { error: textOf(error) });
+      this.#failures.push(valueOf('failure', 'step', name, data, ++index));
+      return this.#suspend({ call: 'step', name, index, after_ms });
+    } catch (error) {
+      return this.#store('step', name, JSON.stringify({ error: textOf(error) }));
+    }
+  }
+
+  async #sleep(name: string, duration: Duration): Promise<void> {
+    if (this.#outcome('sleep', name)) return;
+    this.#checkCancellation('sleep', name);
+    const after_ms = durationMs(`the duration of sleep "${name}"`, duration);
+    if (this.#hasPassed('sleep', name)) this.#store('sleep', name, '{}');
+    else await this.#suspend({ call: 'sleep', name, index: 0, after_ms });
+  }
+
+  async #wait(
+    name: string,
+    signals: string | readonly string[],
+    options: { timeout?: Duration | undefined },
+  ): Promise<Signal | undefined> {
+    checkNames(options, ['timeout'], InvalidError);
+    const names = [signals].flat();
+    if (names.length === 0) throw new InvalidError(`wait "${name}" needs the name of a signal`);
+    for (const one of names) checkName(`the signal of wait "${name}"`, one);
+    const { timeout = 'forever' } = options;
+    const after_ms = timeout === 'forever' ? undefined : durationMs('timeout', timeout);
+    let outcome = this.#outcome('wait', name);
+    if (!outcome) {
+      this.#checkCancellation('wait', name);
+      const isFree = (one: Value) => names.includes(one.name!) && !this.#consumed.has(one.sequence);
+      const signal = this.#signals.find(isFree)?.sequence;
+      if (signal !== undefined) this.#consumed.add(signal);
+      else if (after_ms === undefined) return this.#suspend();
+      else if (!this.#hasPassed('wait', name)) {
+        return this.#suspend({ call: 'wait', name, index: 0, after_ms });
+      }
+      outcome = this.#store('wait', name, JSON.stringify({ signal }));
+    }
+    const signal = this.#signals.find(({ sequence }) => sequence === outcome.signal);
+    return signal && { name: signal.name!, data: signal.data };
+  }
+
+  async #map(name: string, child: Workflow | string, items: Iterable<unknown>): Promise<unknown[]> {
+    let started = 0;
+    for (let group; (group = this.#find('children', 'map', name, started));) {
+      started += group.data as number;
+    }
+    const ends = Array.from({ length: started }, (_, i) => this.#find('child', 'map', name, i));
+    if (!this.#outcome('map', name)) {
+      const hasOpenChildren = ends.includes(undefined);
+      if (!hasOpenChildren) this.#checkCancellation('map', name);
+      this.#cancelsChildren = this.#mustCancel();
+      const rest = this.#cancelsChildren ? [] : [...items].slice(started);
+      this.#startChildren(name, nameOf(child), started, rest);
+      if (hasOpenChildren || rest.length > 0) return this.#suspend();
+      this.#store('map', name, '{}');
+    }
+    const results = ends.map((end) => ({ state: end!.state!, data: end!.data }));
+    if (results.some(({ state }) => state !== 'completed')) throw new ChildError(name, results);
+    return results.map(({ data }) => data);
+  }
+
+  #startChildren(name: string, workflow: string, first: number, items: unknown[]): void {
+    const parts = items.map((item, i) => ({ json: jsonOf(`item ${first + i}`, item), entries: 1 }));
+    for (let index = first; parts.length > 0;) {
+      const group = parts.splice(0, countFitting(parts, ENTRIES_MAX, COMMIT_BYTES_MAX));
+      const head = JSON.stringify({ name, index, workflow }).slice(0, -1);
+      const json = `${head},"data":[${group.map((part) => part.json)}]}`;
+      this.#unsent.push({ field: 'children', json, entries: group.length });
+      index += group.length;
+    }
+  }
+
+  #hasNews(): boolean {
+    return this.#unsent.length > 0 || this.#progress !== this.#storedProgress;
+  }
+
+  /** Commits all that is new, in as many parts as the limits need, with `last` in the last one. */
+  async #flush(last?: Part): Promise<void> {
+    while (last || this.#hasNews()) {
+      const count = countFitting(this.#unsent, ENTRIES_MAX, COMMIT_BYTES_MAX);
+      const parts = this.#unsent.splice(0, count);
+      const entries = parts.reduce((sum, part) => sum + part.entries, last?.entries ?? 0);
+      const isLast = this.#unsent.length === 0 && (entries <= ENTRIES_MAX || count === 0);
+      try {
+        await this.#commit(parts, isLast ? last : undefined);
+      } catch (error) {
+        if (error instanceof UnavailableError) this.#giveUp(error.message);
+        else this.#fault ??= { error };
+        // A refused timer or child must not make the steps before it run again.
+        const values = parts.filter(({ field }) => field === 'values');
+        if (error instanceof InvalidError && values.length > 0) {
+          await this.#commit(values).catch(() => {});
+        }
+        this.#unsent.length = 0;
+        return;
+      }
+      if (isLast) return;
+    }
+  }
+
+  async #commit(parts: Unsent[], last?: Part): Promise<void> {
+    const job = this.#job;
+    const progress = this.#progress === this.#storedProgress ? undefined : this.#progress;
+    this.#storedProgress = this.#progress;
+    if (job.isSettled || job.stopped === 'lost') return;
+    const { id, inputs } = this.#run;
+    const [revision, version] = [this.#revision, this.#workflow.version];
+    const fields = [
+      JSON.stringify({ receipt: job.receipt, id, revision, inputs, version }).slice(1, -1),
+    ];
+    for (const [field, list] of Map.groupBy(parts, (part) => part.field)) {
+      fields.push(`"${field}":[${list.map((part) => part.json)}]`);
+    }
+    if (progress !== undefined) fields.push(`"progress":${progress}`);
+    if (last) fields.push(last.json);
+    const entries = parts.reduce((sum, part) => sum + part.entries, last?.entries ?? 0);
+    const response = await this.#commits.send(`{${fields}}`, Math.max(entries, 1));
+    const { result, detail = `the commit has the result ${result}` } = response;
+    if (result === 'invalid') throw new InvalidError(detail);
+    if (result !== 'done' && result !== 'full') throw new UnavailableError(detail);
+    if (result === 'full') this.#log(detail);
+    this.#revision = response.revision!;
+    this.#isCancelled ||= response.cancelled ?? false;
+    job.isSettled = result === 'full' || response.turn_ended === true;
+  }
+
+  /** The job is deferred, and whoever gets it next sees what was stored. */
+  #giveUp(why: string): void {
+    if (!this.#job.stopped) this.#log(`stopping ${this.#job}: ${why}`);
+    this.#job.stop('interrupted', why);
+  }
+}

@@ -1,0 +1,254 @@
+import { randomUUID } from 'node:crypto';
+import { URLSearchParams } from 'node:url';
+
+import { Batcher } from './batcher.js';
+import type { QueueSettings, WorkOptions } from './client.js';
+import {
+  type ChronosError,
+  InvalidError,
+  NotFoundError,
+  UnavailableError,
+  checkNames,
+} from './errors.js';
+import { type HandleOptions, Handling } from './handling.js';
+import type { Attempt, Job } from './job.js';
+import { type Duration, durationMs, durationText, fieldsOf, jsonOf } from './record.js';
+import { ATTEMPT_MS, type Transport } from './transport.js';
+import { Turn } from './turn.js';
+import { now } from './waiting.js';
+import { type Worker, type WorkerOptions, drain, work } from './worker.js';
+import {
+  type EndState,
+  RunFailed,
+  type Workflow,
+  checkName,
+  failureOf,
+  nameOf,
+} from './workflow.js';
+
+const SETTINGS = [
+  'attempts',
+  'backoff',
+  'backoffFactor',
+  'backoffMax',
+  'backoffJitter',
+  'lock',
+  'timeout',
+  'rate',
+  'noBurst',
+  'noWorkerWarning',
+  'concurrency',
+  'partitions',
+  'replicas',
+] as const;
+
+/** The retry settings are also the defaults of steps. `timeout` limits a turn. */
+export interface WorkflowSettings extends Pick<QueueSettings, (typeof SETTINGS)[number]> {
+  /** How long an ended run keeps its result and its ID. The default is 7 days. */
+  retention?: Duration | undefined;
+}
+
+export interface StartOptions {
+  /** The default is a random ID. */
+  id?: string | undefined;
+  delay?: Duration | undefined;
+  at?: Date | string | undefined;
+}
+
+export type RunState = 'unstarted' | 'waiting' | 'active' | 'stalled' | EndState;
+
+export interface RunStatus {
+  id: string;
+  state: RunState;
+  workflow?: string;
+  version?: number;
+  parent?: string;
+  /** When an open run has its next turn, unless a signal comes first. */
+  due?: Date;
+  progress?: unknown;
+  /** What a completed run has returned. */
+  result?: unknown;
+  /** Why the run has stalled, or has ended without completing. */
+  failure?: string;
+}
+
+const POLL_MS = 20_000;
+const FAILED_STATES = ['failed', 'cancelled', 'terminated'];
+
+/** The requests of a queue, which all its `Workflows` share so that they keep their order. */
+export function requestsOf(transport: Transport, name: string): Batcher {
+  return new Batcher(transport, `queues/${encodeURIComponent(name)}/runs`, 'requests');
+}
+
+/** A workflow queue. `Client.workflows` returns one. */
+export class Workflows {
+  readonly #transport: Transport;
+  readonly #workflows = new Map<string, Workflow>();
+  readonly #requests: Batcher;
+  readonly #commits: Batcher;
+
+  constructor(
+    readonly name: string,
+    workflows: readonly Workflow[],
+    transport: Transport,
+    requests: Batcher,
+  ) {
+    if (!Array.isArray(workflows) || workflows.some((one) => typeof one?.fn !== 'function')) {
+      throw new InvalidError('give a list of workflows, as in [workflow("notify", notify)]');
+    }
+    for (const one of workflows) {
+      if (this.#workflows.has(one.name)) {
+        throw new InvalidError(`two workflows are named ${one.name}; rename one`);
+      }
+      this.#workflows.set(one.name, one);
+    }
+    this.#transport = transport;
+    this.#requests = requests;
+    this.#commits = new Batcher(transport, `shares/${encodeURIComponent(name)}/commit`, 'commits');
+  }
+
+  /** Creates the queue, or applies the settings that have changed. Call it at each start. */
+  async declare(options: WorkflowSettings = {}): Promise<void> {
+    checkNames(options, [...SETTINGS, 'retention'], InvalidError);
+    const queue = { ...fieldsOf(options), name: this.name, workflows: true, update: true };
+    await this.#transport.call({ path: 'queues', body: JSON.stringify(queue) });
+  }
+
+  /** Starts a run. `duplicate` means that the ID was known, from an earlier call or a retry. */
+  async add<T>(
+    workflow: Workflow<T> | string,
+    data: NoInfer<T>,
+    options: StartOptions = {},
+  ): Promise<{ id: string; duplicate: boolean }> {
+    checkNames(options, ['id', 'delay', 'at'], InvalidError);
+    const { id = randomUUID(), delay } = options;
+    const { due: at } = fieldsOf(options);
+    const fields = { op: 'start', workflow: nameOf(workflow), at };
+    const start = delay === undefined ? fields : { ...fields, delay: durationText(delay) };
+    const result = await this.#send(id, start, jsonOf('data', data));
+    return { id, duplicate: result === 'duplicate' && options.id !== undefined };
+  }
+
+  /** Sends a signal, which is kept until a `wait` consumes it. It may precede the run's start. */
+  async signal(
+    id: string,
+    name: string,
+    data?: unknown,
+    options: { idempotencyKey?: string | undefined } = {},
+  ): Promise<'done' | 'duplicate' | 'ended'> {
+    checkNames(options, ['idempotencyKey'], InvalidError);
+    checkName("the signal's name", name);
+    const { idempotencyKey: key = randomUUID() } = options;
+    checkName('the option idempotencyKey', key);
+    const signal = { op: 'signal', name, idempotency_key: key };
+    const result = await this.#send(id, signal, jsonOf('data', data));
+    return result === 'duplicate' && options.idempotencyKey === undefined ? 'done' : result;
+  }
+
+  /** Makes the run's next call throw RunCancelled. A running step finishes. */
+  cancel(id: string, reason?: string): Promise<'done' | 'duplicate' | 'ended'> {
+    return this.#send(id, { op: 'cancel', reason });
+  }
+
+  /** Resumes a stalled run. */
+  retry(id: string): Promise<'done' | 'duplicate' | 'ended'> {
+    return this.#send(id, { op: 'retry' });
+  }
+
+  /** Ends a run without a worker, and so without compensation. */
+  terminate(id: string, reason?: string): Promise<'done' | 'duplicate' | 'ended'> {
+    return this.#send(id, { op: 'terminate', reason });
+  }
+
+  async #send(id: string, fields: object, data?: string) {
+    checkName("the run's ID", id);
+    const head = JSON.stringify({ id, ...fields });
+    const json = data === undefined ? head : `${head.slice(0, -1)},"data":${data}}`;
+    const { result, detail = `the request has the result ${result}` } =
+      await this.#requests.send(json);
+    if (result === 'done' || result === 'duplicate' || result === 'ended') return result;
+    throw result === 'unknown' ? new NotFoundError(detail) : new InvalidError(detail);
+  }
+
+  /** Looks a run up. An ended run is found for the queue's `retention`. */
+  get(id: string): Promise<RunStatus | undefined> {
+    return this.#get(id, 0);
+  }
+
+  async #get(id: string, waitMs: number): Promise<RunStatus | undefined> {
+    checkName("the run's ID", id);
+    const query = new URLSearchParams(waitMs > 0 ? { id, wait: durationText(waitMs) } : { id });
+    const path = `queues/${encodeURIComponent(this.name)}/run?${query}`;
+    let run: RunStatus & { due_ms?: number; reason?: string };
+    try {
+      run = await this.#transport.call({ path, limitMs: waitMs + ATTEMPT_MS });
+    } catch (error) {
+      if ((error as ChronosError).problem?.type.endsWith(':unknown-run')) return undefined;
+      throw error;
+    }
+    const { state, workflow, version, parent, progress } = run;
+    const due = run.due_ms === undefined ? undefined : new Date(run.due_ms);
+    const result = state === 'completed' ? run.result : undefined;
+    const failure = FAILED_STATES.includes(state) ? failureOf(state, run.result) : run.reason;
+    return { id, state, workflow, version, parent, due, progress, result, failure };
+  }
+
+  /**
+   * Waits for the run's end, by default without a limit, and returns its result. It throws RunFailed
+   * if the run ends in another way, and UnavailableError at the timeout.
+   */
+  async result<R = unknown>(
+    id: string,
+    options: { timeout?: Duration | undefined } = {},
+  ): Promise<R> {
+    checkNames(options, ['timeout'], InvalidError);
+    const { timeout = 'forever' } = options;
+    const endsAt = now() + (timeout === 'forever' ? Infinity : durationMs('timeout', timeout));
+    for (;;) {
+      const run = await this.#get(id, Math.min(endsAt - now(), POLL_MS));
+      if (!run) throw new NotFoundError(`run "${id}" has not started, or has expired`);
+      const { state, failure = '' } = run;
+      if (state === 'completed') return run.result as R;
+      if (FAILED_STATES.includes(state)) throw new RunFailed(id, state as EndState, failure);
+      if (now() >= endsAt) {
+        throw new UnavailableError(`run "${id}" is still ${state}${failure && `: ${failure}`}`);
+      }
+    }
+  }
+
+  /** Lets `Client.work` and `Client.drain` run these workflows beside other queues. */
+  handle(options: HandleOptions = {}): Handling {
+    const play = (job: Job) => this.#play(job as Attempt);
+    return new Handling(this.#transport, this.name, this.name, play, options, true);
+  }
+
+  /** Is `Client.work` with only this queue. The hook wraps each turn. */
+  work(options: WorkOptions = {}): Worker {
+    return work(this.#transport, ...this.#alone(options));
+  }
+
+  /** Is `Client.drain` with only this queue. It counts turns. */
+  async drain(options: WorkOptions = {}): Promise<number> {
+    return drain(this.#transport, ...this.#alone(options));
+  }
+
+  #alone(options: WorkOptions): [Handling[], WorkerOptions] {
+    checkNames(options, ['concurrency', 'graceMs', 'around'], InvalidError);
+    const { concurrency, ...shared } = options;
+    return [[this.handle({ concurrency })], shared];
+  }
+
+  async #play(job: Attempt): Promise<void> {
+    if (job.isSettled) return; // The hook has called `run` again.
+    const { workflow: name, version = 0 } = job.received.run!;
+    const workflow = this.#workflows.get(name);
+    if (!workflow) {
+      throw new InvalidError(`this worker has no workflow ${name}; add it to the queue's list`);
+    }
+    if (workflow.version < version) {
+      const own = `this worker has version ${workflow.version}; deploy the newer code`;
+      throw new InvalidError(`the run needs version ${version} of ${name}, but ${own}`);
+    }
+    await new Turn(job, workflow, this.#commits, (text) => this.#transport.log(text)).play();
+  }
+}

@@ -1,0 +1,252 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type TestContext, test } from 'node:test';
+
+import {
+  type ChildError,
+  Defer,
+  FinalError,
+  RetryError,
+  type Run,
+  RunCancelled,
+  type Workflow,
+  type WorkflowSettings,
+  workflow,
+} from 'chronosdb';
+import { startServer } from 'chronosdb/testing';
+
+async function start(t: TestContext, workflows: Workflow[], settings: WorkflowSettings = {}) {
+  const chronos = await startServer({ logger: { warn() {} } });
+  t.after(chronos.close);
+  const queue = chronos.client.workflows('flows', workflows);
+  await queue.declare({ backoffJitter: 0, ...settings });
+  return { chronos, queue };
+}
+
+const effects: string[] = [];
+const mail = (to: string) => void effects.push(`mail ${to}`);
+const suspend = (id: string) => void effects.push(`suspend ${id}`);
+
+const notify = workflow('notify', (run: Run<string>) =>
+  run.step('mail', () => mail(run.data), { attempts: 5, backoff: '1m' }),
+);
+
+const dunning = workflow('dunning', async (run: Run<{ contacts: string[] }>) => {
+  await run.sleep('term', '14d');
+  if (await run.wait('grace', 'paid', { timeout: '3d' })) return 'paid';
+  run.progress('reminding');
+  await run.map('remind', notify, run.data.contacts);
+  if (await run.wait('last call', 'paid', { timeout: '7d' })) return 'paid late';
+  await run.step('suspend', () => suspend(run.id));
+  return 'suspended';
+});
+
+test('an unpaid account is suspended', async (t) => {
+  const chronos = await startServer();
+  t.after(chronos.close);
+  const billing = chronos.client.workflows('billing', [dunning, notify]);
+  await billing.declare();
+  await billing.add(dunning, { contacts: ['ann', 'bob'] }, { id: 'invoice-7' });
+  await chronos.advance('25d', { drain: billing });
+  assert.equal(await billing.result('invoice-7', { timeout: '5s' }), 'suspended');
+  assert.deepEqual(effects.toSorted(), ['mail ann', 'mail bob', 'suspend invoice-7']);
+});
+
+test('a signal counts before the start, and during a wait', async (t) => {
+  const { chronos, queue } = await start(t, [dunning, notify], { retention: '30d' });
+  await queue.signal('early', 'paid');
+  for (const id of ['early', 'late']) await queue.add(dunning, { contacts: [] }, { id });
+  assert.equal((await queue.add('dunning', null, { id: 'late' })).duplicate, true);
+  await chronos.advance('18d', { drain: queue });
+  assert.equal(await queue.result('early'), 'paid');
+  assert.equal((await queue.get('late'))?.progress, 'reminding');
+  await queue.signal('late', 'paid', { cents: 900 });
+  await queue.drain();
+  assert.equal(await queue.result('late'), 'paid late');
+  assert.equal(await queue.signal('late', 'paid'), 'ended');
+});
+
+test('a step is retried after its backoff, and a Defer uses no attempt', async (t) => {
+  const errors = [new Error('down'), new Defer('1h'), new RetryError('busy', '1d'), 'last'];
+  const attempts: number[] = [];
+  function fail({ attempt }: { attempt: number }) {
+    throw errors[attempts.push(attempt) - 1];
+  }
+  const flaky = workflow('flaky', (run) => run.step('try', fail, { attempts: 3, backoff: '10m' }));
+  const { chronos, queue } = await start(t, [flaky]);
+  const { id } = await queue.add(flaky, null);
+  for (const [by, count] of Object.entries({ '9m': 1, '2m': 2, '1h': 3, '23h': 3, '2h': 4 })) {
+    await chronos.advance(by, { drain: queue });
+    assert.equal(attempts.length, count, by);
+  }
+  assert.deepEqual(attempts, [1, 2, 2, 3]);
+  await assert.rejects(queue.result(id), { name: 'RunFailed', message: /"try" has failed.*last/ });
+});
+
+test('concurrent steps overlap, and a backoff waits for the others', async (t) => {
+  const met = Promise.withResolvers<string>();
+  let slowRuns = 0;
+  const both = workflow('both', (run) =>
+    Promise.all([
+      run.step('slow', () => (slowRuns++, met.promise)),
+      run.step('flaky', ({ attempt }) => {
+        met.resolve('met');
+        if (attempt === 1) throw new Error('down');
+        return new Date(0);
+      }),
+    ]),
+  );
+  const { chronos, queue } = await start(t, [both]);
+  const { id } = await queue.add(both, null);
+  await chronos.advance('1h', { drain: queue });
+  assert.deepEqual(await queue.result(id), ['met', '1970-01-01T00:00:00.000Z']);
+  assert.equal(slowRuns, 1);
+});
+
+test('a cancellation joins the children, and then steps compensate', async (t) => {
+  const log: string[] = [];
+  const child = workflow('child', async (run) => {
+    try {
+      await run.wait('forever', 'nothing');
+    } finally {
+      await run.step('undo', () => log.push('child'));
+    }
+  });
+  const trip = workflow('trip', async (run) => {
+    try {
+      await run.step('book', async () => run.id === 'busy' && (await queue.cancel(run.id)));
+      await Promise.all(['a', 'b'].map((name) => run.step(name, () => log.push(name))));
+      await run.call('child', child, null);
+    } catch (error) {
+      assert.ok(error instanceof RunCancelled);
+      await run.sleep('pause', '1m');
+      await run.step('refund', () => log.push('refund'));
+      throw error;
+    }
+  });
+  const { chronos, queue } = await start(t, [trip, child]);
+  const logs = { busy: ['refund'], idle: ['a', 'b', 'child', 'refund'] };
+  for (const [id, wanted] of Object.entries(logs)) {
+    await queue.add(trip, null, { id });
+    await queue.drain();
+    await queue.cancel(id);
+    await chronos.advance('2m', { drain: queue });
+    await assert.rejects(queue.result(id), { name: 'RunFailed', state: 'cancelled' });
+    assert.deepEqual(log.splice(0), wanted);
+  }
+});
+
+test('a bug stalls a run, and a retry keeps its steps and its version', async (t) => {
+  let steps = 0;
+  const buggy = workflow('flow', async (run) => {
+    await run.step('once', () => ++steps);
+    await run.sleep('too long', '9999d');
+  });
+  const { chronos, queue } = await start(t, [buggy], { attempts: 1 });
+  const { id } = await queue.add(buggy, null);
+  await assert.rejects(queue.drain(), /max\.delay\.ms/);
+  // The server stalls the run in the background.
+  while ((await queue.get(id))?.state !== 'stalled');
+  await assert.rejects(queue.result(id, { timeout: 0 }), /still stalled.*max\.delay\.ms/s);
+  const fixed = async (run: Run) => [await run.step('once', () => ++steps), run.version];
+  await queue.retry(id);
+  await chronos.client.workflows('flows', [workflow('flow', fixed, { version: 2 })]).drain();
+  assert.deepEqual(await queue.result(id), [1, 1]);
+});
+
+test('a worker runs a map that needs several commits', async (t) => {
+  const half = workflow('half', (run: Run<number>) => {
+    if (run.data === 7) throw new FinalError('odd');
+    return run.data / 2;
+  });
+  const items = Array.from({ length: 1100 }, (_, i) => i);
+  const all = workflow('all', (run) =>
+    run.map('halves', half, items).catch((error: ChildError) => error.results),
+  );
+  const { queue } = await start(t, [all, half]);
+  const worker = queue.work({ concurrency: 64 });
+  const results = await queue.result((await queue.add(all, null)).id).finally(worker.close);
+  const wanted: unknown[] = items.map((i) => ({ state: 'completed', data: i / 2 }));
+  assert.deepEqual(
+    results,
+    wanted.with(7, { state: 'failed', data: { error: 'FinalError: odd' } }),
+  );
+});
+
+test('a closing worker commits its step, and a terminated run begins no other', async (t) => {
+  const log: string[] = [];
+  let during = (): unknown => void worker.close();
+  const two = workflow('two', async (run) => {
+    await run.step('a', () => (log.push('a'), during()));
+    await run.step('b', () => log.push('b'));
+  });
+  const { queue } = await start(t, [two]);
+  await queue.add(two, null);
+  const worker = queue.work();
+  await worker.done;
+  assert.deepEqual(log, ['a']);
+  await queue.drain();
+  assert.deepEqual(log.splice(0), ['a', 'b']);
+  during = () => queue.terminate('x', 'enough');
+  await queue.add(two, null, { id: 'x' });
+  await queue.drain();
+  assert.deepEqual(log, ['a']);
+  await assert.rejects(queue.result('x'), /terminated: enough/);
+});
+
+test('bad input is refused, and misuse fails visibly', async (t) => {
+  const misuses: Record<string, (run: Run) => unknown> = {
+    'is repeated': async (run) => [await run.step('a', () => 1), await run.step('a', () => 2)],
+    'do not nest': (run) => run.step('a', () => run.sleep('b', 1)),
+    'is beside': (run) => Promise.all([run.step('a', () => 1), run.sleep('b', 1)]),
+    'give a duration': (run) => run.sleep('a', 'soon').catch(() => {}),
+    'has not awaited': (run) => void run.step('a', () => 1),
+  };
+  const results = { 'class Set': new Set(), limit: 'x'.repeat(1 << 20), surrogate: '\ud800' };
+  const misuse = workflow('misuse', (run: Run<string>) => misuses[run.data](run));
+  const bad = workflow('bad', (run) => run.step('a', () => results[run.id as 'limit']));
+  const { queue } = await start(t, [misuse, bad], { attempts: 1 });
+  for (const text of Object.keys(misuses)) {
+    await queue.add(misuse, text);
+    await assert.rejects(queue.drain(), new RegExp(text));
+  }
+  for (const id of Object.keys(results)) {
+    await queue.add(bad, null, { id });
+    await queue.drain();
+    await assert.rejects(queue.result(id), { name: 'RunFailed', message: RegExp(`failed.*${id}`) });
+  }
+  await queue.add('missing', null);
+  await assert.rejects(queue.drain(), /no workflow missing/);
+  await assert.rejects(queue.add(bad, NaN), /data is NaN/);
+  await assert.rejects(queue.add(bad, null, { id: '~1' }), { name: 'InvalidError' });
+  const adds = ['soon', '1h'].map((delay) => queue.add(bad, null, { delay }));
+  const states = (await Promise.allSettled(adds)).map(({ status }) => status);
+  assert.deepEqual(states, ['rejected', 'fulfilled']);
+  await queue.add(bad, null, { at: new Date() });
+  await assert.rejects(queue.cancel('nobody'), { name: 'NotFoundError' });
+  assert.equal(await queue.get('nobody'), undefined);
+  assert.throws(() => workflow('', () => 1), /1 to 255 bytes/);
+});
+
+test('a full run stalls, and begins no further step', async (t) => {
+  let steps = 0;
+  const greedy = workflow('greedy', async (run) => {
+    for (let i = 0; ; i++) await run.step(`${i}`, () => (steps++, 'x'.repeat(1_000_000)));
+  });
+  const { queue } = await start(t, [greedy]);
+  const { id } = await queue.add(greedy, null);
+  await queue.drain();
+  assert.equal(steps, 17);
+  await assert.rejects(queue.result(id, { timeout: 0 }), /still stalled.*filled the run/);
+});
+
+test('the time limit stops a step, and the hook wraps the turn', async (t) => {
+  const slow = workflow('slow', (run) => run.step('a', ({ signal }) => once(signal, 'abort')));
+  const { queue } = await start(t, [slow], { timeout: '1s' });
+  const { id } = await queue.add(slow, null);
+  const turns: unknown[] = [];
+  const drained = queue.drain({ around: (job, run) => (turns.push(job.id), run()) });
+  await assert.rejects(drained, /time limit/);
+  assert.deepEqual(turns, [id]);
+  assert.equal((await queue.get(id))?.state, 'active');
+});
