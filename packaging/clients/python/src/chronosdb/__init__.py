@@ -1,28 +1,47 @@
-"""Add, schedule and run the jobs of ChronosDB's queues."""
+"""Add, schedule and run the jobs and workflows of ChronosDB's queues."""
 
 from ._async import AsyncClient, AsyncQueue, AsyncWorker
 from ._errors import (
     AuthError,
+    ChildError,
     ChronosError,
     ConfigError,
     InvalidError,
     NotFoundError,
+    RunCancelled,
+    RunFailed,
+    StepError,
     StuckError,
     UnavailableError,
 )
 from ._handlers import Handle
 from ._job import Defer, FinalError, Job, JobStopped, RetryError
 from ._records import Added, BatchError, Duration, JobOptions, JobStatus, NewJob, QueueSettings
+from ._runs import (
+    AddedRun,
+    AsyncWorkflows,
+    RunOutcome,
+    RunStatus,
+    WorkerOptions,
+    Workflows,
+    WorkflowSettings,
+)
 from ._settings import ClientOptions
 from ._sync import Client, Queue, Worker
+from ._turn import Signal, StepOptions
+from ._workflow import AsyncRun, Run, Workflow, workflow
 
 __all__ = [
     "Added",
+    "AddedRun",
     "AsyncClient",
     "AsyncQueue",
+    "AsyncRun",
     "AsyncWorker",
+    "AsyncWorkflows",
     "AuthError",
     "BatchError",
+    "ChildError",
     "ChronosError",
     "Client",
     "ClientOptions",
@@ -41,7 +60,20 @@ __all__ = [
     "Queue",
     "QueueSettings",
     "RetryError",
+    "Run",
+    "RunCancelled",
+    "RunFailed",
+    "RunOutcome",
+    "RunStatus",
+    "Signal",
+    "StepError",
+    "StepOptions",
     "StuckError",
     "UnavailableError",
     "Worker",
+    "WorkerOptions",
+    "Workflow",
+    "WorkflowSettings",
+    "Workflows",
+    "workflow",
 ]

@@ -13,9 +13,11 @@ from ._base import BaseClient, BaseQueue, Batch, State, only, record_of
 from ._handlers import Around, Handle, Handler
 from ._outbox import AsyncTransaction
 from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
+from ._runs import AsyncWorkflows
 from ._sender import Result
 from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
+from ._workflow import Workflow
 
 
 class AsyncClient(BaseClient):
@@ -26,6 +28,9 @@ class AsyncClient(BaseClient):
 
     def queue(self, name: str, *, group: str | None = None) -> AsyncQueue:
         return AsyncQueue(self, name, group)
+
+    def workflows(self, name: str, workflows: Iterable[Workflow] = ()) -> AsyncWorkflows:
+        return AsyncWorkflows(self, name, workflows)
 
     def start(
         self, *handles: Handle, around: Around | None = None, grace: float | timedelta = GRACE

@@ -9,6 +9,7 @@ from typing import Unpack
 from urllib.parse import urlencode
 
 from . import _chain, _records
+from ._commits import Committer
 from ._errors import ChronosError, InvalidError
 from ._handlers import Around, Caller, Handle, Handler
 from ._http import Http, queue_path
@@ -30,6 +31,11 @@ class State:
         self.http = Http(settings)
         self.async_calls = Threads("call", limit=_ASYNC_CALLS_MAX, linger=_LINGER)
         self._senders: dict[str, Sender] = {}  # by queue
+        self._committers: dict[str, Committer] = {}
+
+    def committer(self, queue: str) -> Committer:
+        known = self._committers.get(queue)
+        return known or self._committers.setdefault(queue, Committer(self.http, queue))
 
     def sender(self, queue: str) -> Sender:
         return self._senders.get(queue) or self._senders.setdefault(queue, Sender(self.http, queue))
@@ -117,12 +123,16 @@ def record_of(queue: str, job: NewJob, *, is_for_outbox: bool) -> Record:
     return record
 
 
+def check_queue_name(name: str) -> str:
+    if not isinstance(name, str) or name in ("", ".", "..") or not name.isprintable():
+        raise InvalidError(f"{name!r} cannot be the name of a queue or of a group")
+    return name
+
+
 class BaseQueue:
     def __init__(self, client: BaseClient, name: str, group: str | None) -> None:
-        self._client, self.name, self.group = client, name, name if group is None else group
-        for one in self.name, self.group:
-            if not isinstance(one, str) or one in ("", ".", "..") or not one.isprintable():
-                raise InvalidError(f"{one!r} cannot be the name of a queue or of a group")
+        self._client, self.name = client, check_queue_name(name)
+        self.group = name if group is None else check_queue_name(group)
 
     def handle(self, handler: Handler, *, concurrency: int = 1) -> Handle:
         """Gives the queue a handler, for the client's `work`, `start` or `drain`.

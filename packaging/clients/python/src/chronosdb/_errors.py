@@ -37,3 +37,43 @@ class UnavailableError(ChronosError):
 
 class StuckError(ChronosError):
     """A handler has ignored its time limit, so its worker has ended. Let the process end too."""
+
+
+class StepError(Exception):
+    """A step has failed for good. `error` is the text of its last exception."""
+
+    def __init__(self, name: str, error: str) -> None:
+        super().__init__(name, error)
+        self.name, self.error = name, error
+
+    def __str__(self) -> str:
+        return f"step {self.name!r} has failed: {self.error}"
+
+
+class RunFailed(Exception):
+    """A run has ended in the `state` "failed", "cancelled" or "terminated"."""
+
+    def __init__(self, state: str, error: str) -> None:
+        super().__init__(state, error)
+        self.state, self.error = state, error
+
+    def __str__(self) -> str:
+        what = "has failed" if self.state == "failed" else f"was {self.state}"
+        return f"the run {what}: {self.error}" if self.error else f"the run {what}"
+
+
+class ChildError(Exception):
+    """Some children have not completed. `results` has each child's result or its `RunFailed`."""
+
+    def __init__(self, name: str, results: list[Any]) -> None:
+        super().__init__(name, results)
+        self.name, self.results = name, results
+
+    def __str__(self) -> str:
+        failed = [one for one in self.results if isinstance(one, RunFailed)]
+        count = f"{len(failed)} of {len(self.results)} children of {self.name!r}"
+        return "; ".join([f"{count} have not completed", *map(str, failed[:1])])
+
+
+class RunCancelled(BaseException):
+    """The run is cancelled. It passes `except Exception`, and later calls can compensate."""

@@ -43,6 +43,7 @@ class Group:
     def __init__(self, shift: Shift, handles: Sequence[Handle]) -> None:
         self._shift, self._http, self.name = shift, shift.http, handles[0].group
         self._handles = {handle.topic: handle for handle in handles}
+        self._has_runs = handles[0].has_runs
         self._size = 1 if shift.drains else sum(handle.concurrency for handle in handles)
         # The threads stay, and with them an application's connections to its database.
         self._threads = Threads("handler", limit=self._size, linger=None)
@@ -188,6 +189,8 @@ class Group:
 
     def _receive(self, body: Json, carried: list[Attempt], backoff: Backoff) -> Json:
         path = queue_path(self.name, "receive")
+        if self._has_runs:
+            body["runs"] = True
         if carried:
             body["complete"] = [attempt.receipt for attempt in carried]
         if self._shift.drains:
@@ -202,6 +205,9 @@ class Group:
             return []
         handles, fallback = self._handles, self._handles.get(None)
         batch = [Attempt(job, handles.get(job["topic"], fallback)) for job in response["jobs"]]
+        for attempt in batch if self._has_runs else ():
+            attempt.job._step_rules = response["retry"]
+            attempt.job._is_worker_stopping = lambda: self._shift.is_stopping
         lock = self._locks.duration = response["lock_ms"] / 1000
         arrived, timeout = time.monotonic(), response.get("timeout_ms", math.inf) / 1000
         is_late = arrived - sent > lock / 3
@@ -301,7 +307,7 @@ class Group:
         if attempt.is_suspect:
             _suspects_turn.get().release()
         was_locked, attempt.is_locked = attempt.is_locked, False
-        if not was_locked:
+        if not was_locked or attempt.job._is_settled:
             self._free()
         elif attempt.job.stop_reason == "timeout" and attempt.has_begun:
             self._report_in_slot(partial(self._report_timeout, attempt))

@@ -34,12 +34,13 @@ class Handle:
     topic: str | None  # Without one, the handler gets all jobs of the group.
     handler: Handler
     concurrency: int
+    has_runs: bool = False  # The queue is a workflow queue.
     is_async: bool = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
         if not callable(self.handler):
             raise InvalidError("the handler must be a function that takes a job")
-        if _has_yield(self.handler):
+        if has_yield(self.handler):
             raise InvalidError("the handler has a yield, so a call would not run it; remove that")
         if type(self.concurrency) is not int or self.concurrency < 1:
             raise InvalidError(f"concurrency is {self.concurrency!r}; give a number from 1")
@@ -105,7 +106,7 @@ class Caller:
         loop: asyncio.AbstractEventLoop | None,
         context: contextvars.Context,
     ) -> None:
-        if around is not None and (not callable(around) or _has_yield(around)):
+        if around is not None and (not callable(around) or has_yield(around)):
             advice = "give a function of the job that is decorated with @contextmanager"
             raise InvalidError(f"around does not return a context manager; {advice}")
         self._around, self._loop, self._context = around, loop, context
@@ -179,7 +180,7 @@ def _refuse_generator(value: object) -> None:
         raise TypeError("the handler has returned a generator, which has not run; remove the yield")
 
 
-def _has_yield(function: object) -> bool:
+def has_yield(function: object) -> bool:
     return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
 
 

@@ -35,6 +35,7 @@ _LINGER = 10.0  # of an idle thread
 _RETRY_AFTER_MAX = 3600
 _TOKEN_CALLS_MAX = 8  # at once
 _PROBLEM = "urn:chronosdb:problem:"
+UNKNOWN_RUN = _PROBLEM + "unknown-run"
 _URL_ADVICE = "check that the URL is that of the server's --http-addr, whose default port is 8080"
 # The requests that name only one queue, so that nothing else can be missing.
 _QUEUE_IN_PATH = re.compile(r"(?<=^queues/)[^/]+(?=/(records|receive)$)|(?<=\?topic=)[^&]+")
@@ -219,6 +220,8 @@ def _response_error(url: str, path: str, status: int, fields: object, text: byte
         name = _QUEUE_IN_PATH.search(path)
         missing = f"there is no queue {unquote_plus(name[0])}" if name else detail
         error = NotFoundError(f"{missing}; check the name, or create the queue with declare()")
+    elif kind == UNKNOWN_RUN:
+        error = NotFoundError(detail)
     elif status == 413 or (is_ours and status in (400, 409)):
         error = InvalidError(detail)
     elif status == 400 and b"HTTPS" in text:

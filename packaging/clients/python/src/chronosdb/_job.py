@@ -1,6 +1,7 @@
 """What a handler gets, and what it may raise."""
 
 import threading
+from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Any, Literal
@@ -64,6 +65,10 @@ class Job:
         self._fields = fields
         self._sleepers: list[threading.Event] = []
         self._parent: str | None = fields.get("parent")  # until the attempt ends
+        # Only the job of a workflow's run uses these three.
+        self._step_rules: Json = {}
+        self._is_worker_stopping: Callable[[], bool] = bool
+        self._is_settled = False  # by the commit that ends the turn
         self.topic: str = fields["topic"]
         self.partition: int = fields["partition"]
         self.offset: int = fields["offset"]

@@ -107,4 +107,5 @@ def _lose(attempt: Attempt, cause: str) -> None:
     if attempt.is_locked:
         attempt.is_locked = False
         attempt.stop("lost")
-        log.warning("%r has lost its lock, and must stop: %s", attempt.job, cause)
+        if not attempt.job._is_settled:
+            log.warning("%r has lost its lock, and must stop: %s", attempt.job, cause)

@@ -1,6 +1,7 @@
 """Converts between an application's values and the JSON of the HTTP API. Nothing here does I/O."""
 
 import base64
+import math
 import re
 import secrets
 from collections.abc import Callable, Mapping, Sequence
@@ -88,7 +89,7 @@ _SCHEDULE_FIELDS = {
 }
 _DURATIONS = {
     *("delay", "jitter", "every", "max_lateness"),
-    *("backoff", "backoff_max", "lock", "timeout", "dead_letter_retention"),
+    *("backoff", "backoff_max", "lock", "timeout", "dead_letter_retention", "retention"),
 }
 
 
@@ -190,9 +191,9 @@ def job_record(
 
 
 def cancel_record(id: str, idempotency_key: str | None) -> Record:
-    fields: Json = {"schedule": {"cancel": _require_name("id", id)}}
+    fields: Json = {"schedule": {"cancel": require_name("id", id)}}
     if idempotency_key is not None:
-        fields["idempotency_key"] = _require_name("idempotency_key", idempotency_key)
+        fields["idempotency_key"] = require_name("idempotency_key", idempotency_key)
     return _record(fields, id)
 
 
@@ -216,15 +217,15 @@ def _job_fields(data: object, options: JobOptions) -> Json:
     else:  # The server would store a string without its quotes, so it gets the JSON as text.
         fields = {"value": value_text("data", data)}
     if "idempotency_key" in given:
-        fields["idempotency_key"] = _require_name("idempotency_key", given.pop("idempotency_key"))
+        fields["idempotency_key"] = require_name("idempotency_key", given.pop("idempotency_key"))
     if "key" in given:
         fields |= _field("key", given.pop("key"))
     if "headers" in given:
         fields["headers"] = _header_list(given.pop("headers"))
     if "id" in given:
-        _require_name("id", given["id"])
+        require_name("id", given["id"])
     if given:
-        fields["schedule"] = {_SCHEDULE_FIELDS[n]: _convert(n, v) for n, v in given.items()}
+        fields["schedule"] = {_SCHEDULE_FIELDS[n]: convert(n, v) for n, v in given.items()}
     return fields
 
 
@@ -254,14 +255,14 @@ def _check_unattended(options: Mapping[str, object]) -> None:
             raise InvalidError(f"overlap is {value!r}; give allow, wait or skip")
 
 
-def queue_fields(settings: QueueSettings) -> Json:
-    check_names(settings, QueueSettings, InvalidError)
+def queue_fields(settings: Mapping[str, object], shape: type = QueueSettings) -> Json:
+    check_names(settings, shape, InvalidError)
     if isinstance(settings.get("backoff"), list | tuple):
         raise InvalidError(
             "backoff is a list; give the first wait, which backoff_factor multiplies for each "
             "further retry; for other waits, let the handler raise RetryError"
         )
-    return {n: _convert(n, v) for n, v in settings.items() if n != "priorities" and v is not None}
+    return {n: convert(n, v) for n, v in settings.items() if n != "priorities" and v is not None}
 
 
 def priority_list(priorities: Sequence[str] | Mapping[str, int]) -> list[Json]:
@@ -310,6 +311,12 @@ def check_plain_duration(name: str, value: object) -> None:
         raise InvalidError(f"{name} is {value!r}, which is over 30 years; give a shorter one")
 
 
+def milliseconds_of(name: str, value: object) -> int:
+    check_plain_duration(name, value)
+    amounts = _AMOUNT.findall(duration_text(name, value))
+    return math.ceil(sum(float(n) * _UNIT_MS[unit] for n, unit in amounts))
+
+
 def seconds_of(name: str, value: float | timedelta) -> float:
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if not isinstance(seconds, int | float) or not seconds >= 0:
@@ -326,7 +333,7 @@ def time_of(unix_ms: int | None) -> datetime | None:
         return datetime.max.replace(tzinfo=UTC)
 
 
-def _convert(name: str, value: object) -> object:
+def convert(name: str, value: object) -> object:
     if name in _DURATIONS:
         return duration_text(name, value)
     if not isinstance(value, datetime):
@@ -356,7 +363,7 @@ def require_text(name: str, value: object) -> str:
     raise InvalidError(f"{name} has the type {type(value).__name__}; give a string")
 
 
-def _require_name(name: str, value: object) -> str:
+def require_name(name: str, value: object) -> str:
     if text := require_text(name, value):
         return text
     raise InvalidError(f"{name} is empty; give at least one character")

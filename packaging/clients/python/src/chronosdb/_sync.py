@@ -10,9 +10,11 @@ from ._base import BaseClient, BaseQueue, Batch, only, record_of
 from ._handlers import Around, Handle, Handler
 from ._outbox import Transaction
 from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
+from ._runs import Workflows
 from ._sender import Result
 from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
+from ._workflow import Workflow
 
 
 class Client(BaseClient):
@@ -24,6 +26,10 @@ class Client(BaseClient):
     def queue(self, name: str, *, group: str | None = None) -> Queue:
         """Names a queue. Queues with the same `group` share their workers and their settings."""
         return Queue(self, name, group)
+
+    def workflows(self, name: str, workflows: Iterable[Workflow] = ()) -> Workflows:
+        """Names a workflow queue, with the workflows that its workers run."""
+        return Workflows(self, name, workflows)
 
     def start(
         self, *handles: Handle, around: Around | None = None, grace: float | timedelta = GRACE

@@ -7,9 +7,11 @@ import subprocess
 import tempfile
 from datetime import datetime
 from typing import Self
+from urllib.parse import urlencode
 
-from ._errors import ChronosError, ConfigError
-from ._records import Duration, Json, duration_text
+from ._errors import ChronosError, ConfigError, InvalidError
+from ._records import Duration, Json, duration_text, milliseconds_of
+from ._runs import Workflows
 from ._sync import Client
 from ._values import encode
 
@@ -56,9 +58,27 @@ class Server:
         """The address for Kafka clients, and the URL for `Client` and `AsyncClient`."""
         self.client = Client(self.url)
 
-    def advance(self, by: Duration) -> None:
-        """Moves the server's clock forward, and returns when the jobs that are due are ready."""
-        self._request("clock/advance", {"by": duration_text("by", by)})
+    def advance(self, by: Duration, *, drain: Workflows | None = None) -> None:
+        """Moves the server's clock forward, and returns when the jobs that are due are ready.
+
+        It drains the queue `drain` at the start, at each of its due times, and at the end.
+        """
+        if drain is None:
+            self._request("clock/advance", {"by": duration_text("by", by)})
+            return
+        if not isinstance(drain, Workflows):
+            raise InvalidError("drain must come from workflows() of a blocking client")
+        left, reached = milliseconds_of("by", by), None
+        path = "schedules?" + urlencode({"topic": drain.name, "limit": 1})
+        drain.drain()
+        while left:
+            step, pending = left, self._request(path, None)["schedules"]
+            if pending and pending[0]["due_ms"] != reached:  # A paused wake-up stays pending.
+                reached = pending[0]["due_ms"]
+                step = min(left, max(1, reached - self._request("clock", None)["now_ms"]))
+            self.advance(f"{step}ms")
+            left -= step
+            drain.drain()
 
     def now(self) -> datetime:
         """Returns the server's time, from which a test should compute `at` and `deadline`."""

@@ -1,0 +1,70 @@
+"""Sends the commits of a workflow queue's runs."""
+
+import threading
+from collections import deque
+from collections.abc import Callable
+from typing import NamedTuple
+from urllib.parse import quote
+
+from ._http import Http
+from ._job import Job
+from ._records import Json
+from ._values import encode
+
+_COMMITS_MAX = 1000
+_BYTES_MAX = (4 << 20) - 4096  # The rest is for the list around the commits.
+
+
+class _Entry(NamedTuple):
+    commit: Json
+    size: int
+    job: Job
+    done: Callable[[Json | Exception], None]
+
+
+def take[T](entries: deque[T], size: Callable[[T], int], count: int, room: int) -> list[T]:
+    """Removes the oldest entry, and as many further ones as the limits allow."""
+    taken: list[T] = []
+    while entries and len(taken) < count:
+        if (room := room - size(entries[0])) < 0 and taken:
+            break
+        taken.append(entries.popleft())
+    return taken
+
+
+class Committer:
+    """Has one request under way. The commits that arrive meanwhile form the next one."""
+
+    def __init__(self, http: Http, queue: str) -> None:
+        self._http, self._path = http, f"shares/{quote(queue, safe='')}/commit"
+        self._lock = threading.Lock()
+        self._entries: deque[_Entry] = deque()
+        self._is_sending = False
+
+    def send(self, commit: Json, job: Job, done: Callable[[Json | Exception], None]) -> None:
+        """Another thread calls `done` with the result."""
+        entry = _Entry(commit, len(encode(commit)), job, done)
+        with self._lock:
+            if not self._is_sending:
+                self._http.threads.run(self._send_all)
+                self._is_sending = True
+            self._entries.append(entry)
+
+    def _send_all(self) -> None:
+        while True:
+            with self._lock:
+                if not (batch := take(self._entries, lambda e: e.size, _COMMITS_MAX, _BYTES_MAX)):
+                    self._is_sending = False
+                    return
+            for entry, result in self._request(batch):
+                entry.done(result)
+
+    def _request(self, batch: list[_Entry]) -> list[tuple[_Entry, Json | Exception]]:
+        body = {"commits": [entry.commit for entry in batch]}
+        try:
+            sent = self._http.insist(
+                self._path, body, lambda: all(entry.job.stop_reason for entry in batch)
+            )
+            return list(zip(batch, sent["results"], strict=True))
+        except Exception as error:
+            return [(entry, error) for entry in batch]

@@ -1,0 +1,198 @@
+"""A workflow, and the calls that its function makes."""
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass
+from typing import Any, Unpack, overload
+
+from ._errors import InvalidError
+from ._handlers import has_yield
+from ._job import Job
+from ._records import Duration
+from ._turn import Signal, StepOptions, Steps, Turn, checked_name
+
+
+@dataclass(frozen=True, slots=True)
+class Workflow:
+    """A function with its name, as `@workflow` returns it."""
+
+    name: str
+    version: int
+    function: Callable[[Any], object]
+
+    @property
+    def is_async(self) -> bool:
+        return inspect.iscoroutinefunction(self.function)
+
+
+def workflow(name: str, version: int = 1) -> Callable[[Callable[[Any], object]], Workflow]:
+    """Names a function that takes a `Run`, or an `async def` that takes an `AsyncRun`.
+
+    Each turn calls it from its start, so outside its steps it may depend only on the run's data and
+    the results of its calls. A new call also runs in older runs, unless `run.version` guards it.
+    """
+    if callable(name):
+        raise InvalidError('a workflow needs a name, as in @workflow("billing")')
+    checked_name("a workflow", name)
+    if type(version) is not int or not 0 < version < 1 << 31:
+        raise InvalidError(f"version is {version!r}; give a whole number from 1")
+
+    def define(function: Callable[[Any], object]) -> Workflow:
+        if not callable(function) or has_yield(function):
+            raise InvalidError(f"the workflow {name} must be a function without a yield")
+        return Workflow(name, version, function)
+
+    return define
+
+
+def name_of(workflow: Workflow | str) -> str:
+    return workflow.name if isinstance(workflow, Workflow) else checked_name("a workflow", workflow)
+
+
+class _BaseRun:
+    def __init__(self, turn: Turn) -> None:
+        self._turn = turn
+        self.id, self.data = turn.id, turn.data
+        self.version = turn.version
+        """The version of the workflow with which the run has begun."""
+
+    def progress(self, value: object) -> None:
+        """Sets what `get` shows from the next commit on, as up to 1 KiB of JSON."""
+        self._turn.progress(value)
+
+
+class Run(_BaseRun):
+    """One execution of a workflow. Each call of one kind needs a name of its own."""
+
+    def step[T](self, name: str, function: Callable[[], T], **options: Unpack[StepOptions]) -> T:
+        """Calls the function until its result is stored as JSON, or raises `StepError`.
+
+        A fault can make it run twice, so use the run's ID and `name` as an idempotency key.
+        """
+        result: T = _drive(self._turn.step(name, function, options))
+        return result
+
+    def sleep(self, name: str, duration: Duration) -> None:
+        """Waits without holding a worker."""
+        _drive(self._turn.sleep(name, duration))
+
+    def wait(
+        self, name: str, signals: str | Sequence[str], *, timeout: Duration | None = None
+    ) -> Signal | None:
+        """Returns the oldest unconsumed signal with one of the names, or `None` at the timeout."""
+        return _drive(self._turn.wait(name, signals, timeout))
+
+    def map(self, name: str, workflow: Workflow | str, items: Iterable[object]) -> list[Any]:
+        """Runs a child for each item. Once all have ended, it returns or raises `ChildError`."""
+        return _drive(self._turn.map(name, name_of(workflow), items))
+
+    def call(self, name: str, workflow: Workflow | str, data: object = None) -> Any:
+        """Is `map` with one child."""
+        return self.map(name, workflow, [data])[0]
+
+
+class AsyncRun(_BaseRun):
+    """What an `async def` workflow gets. The methods are those of `Run`."""
+
+    @overload
+    async def step[T](
+        self, name: str, function: Callable[[], Awaitable[T]], **options: Unpack[StepOptions]
+    ) -> T: ...
+    @overload
+    async def step[T](
+        self, name: str, function: Callable[[], T], **options: Unpack[StepOptions]
+    ) -> T: ...
+    async def step(
+        self, name: str, function: Callable[[], object], **options: Unpack[StepOptions]
+    ) -> Any:
+        return await self._drive(self._turn.step(name, function, options))
+
+    async def sleep(self, name: str, duration: Duration) -> None:
+        await self._drive(self._turn.sleep(name, duration))
+
+    async def wait(
+        self,
+        name: str,
+        signals: str | Sequence[str],
+        *,
+        timeout: Duration | None = None,  # noqa: ASYNC109 - The server keeps it.
+    ) -> Signal | None:
+        return await self._drive(self._turn.wait(name, signals, timeout))
+
+    async def map(self, name: str, workflow: Workflow | str, items: Iterable[object]) -> list[Any]:
+        return await self._drive(self._turn.map(name, name_of(workflow), items))
+
+    async def call(self, name: str, workflow: Workflow | str, data: object = None) -> Any:
+        return (await self.map(name, workflow, [data]))[0]
+
+    async def _drive[T](self, steps: Steps[T]) -> T:
+        resume: Callable[[Any], Any] = steps.send
+        value: object = None
+        while True:
+            try:
+                need = resume(value)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+            try:
+                if isinstance(need, Future):
+                    value = await asyncio.wrap_future(need)
+                elif need is None:
+                    value = None
+                    await asyncio.sleep(0)
+                else:
+                    value = need()
+                    while inspect.isawaitable(value):
+                        value = await value
+                    self._turn.check_job()  # The step may have swallowed its cancellation.
+                resume = steps.send
+            except BaseException as error:
+                resume, value = steps.throw, error
+
+
+def _drive[T](steps: Steps[T]) -> T:
+    resume: Callable[[Any], Any] = steps.send
+    value: object = None
+    while True:
+        try:
+            need = resume(value)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        try:
+            value = need.result() if isinstance(need, Future) else None if need is None else need()
+            resume = steps.send
+        except BaseException as error:
+            resume, value = steps.throw, error
+
+
+def play(workflow: Workflow, turn: Turn) -> None:
+    result, error = None, None
+    try:
+        result = workflow.function(Run(turn))
+    except BaseException as raised:
+        error = raised
+    _drive(turn.finish(result, error))
+
+
+async def play_async(workflow: Workflow, turn: Turn) -> None:
+    run, result, error = AsyncRun(turn), None, None
+    try:
+        running: Any = workflow.function(run)
+        result = await running
+    except BaseException as raised:
+        error = raised
+    await run._drive(turn.finish(result, error))
+
+
+def workflow_for(job: Job, workflows: dict[str, Workflow]) -> Workflow:
+    run = job._fields["run"]
+    name, version = run["workflow"], run.get("version", 0)
+    if not (found := workflows.get(name)):
+        raise InvalidError(f"this worker lacks the workflow {name}; pass it to workflows()")
+    if found.version < version:
+        has = f"this worker has version {found.version}"
+        raise InvalidError(f"the run needs version {version} of {name}, and {has}; deploy that")
+    return found

@@ -1,0 +1,347 @@
+"""Each test has a server of its own, because most move its clock."""
+
+import asyncio
+import threading
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import pytest
+from support import WAIT, Forward, Proxy, Response, until
+
+from chronosdb import (
+    AsyncClient,
+    AsyncRun,
+    ChildError,
+    Client,
+    Defer,
+    FinalError,
+    InvalidError,
+    NotFoundError,
+    RetryError,
+    Run,
+    RunCancelled,
+    RunFailed,
+    RunStatus,
+    StepError,
+    Workflow,
+    Workflows,
+    workflow,
+)
+from chronosdb.testing import Server
+
+calls: list[Any] = []
+mail = suspend = calls.append
+
+
+@pytest.fixture(autouse=True)
+def _forget_calls() -> None:
+    calls.clear()
+
+
+def begin(chronos: Server, *workflows: Workflow, data: object = None) -> Workflows:
+    """Starts the first workflow as the run "r"."""
+    flows = chronos.client.workflows("flows", workflows)
+    flows.declare(partitions=1, attempts=2, backoff="1h", backoff_jitter=0)
+    flows.add(workflows[0], data, id="r")
+    return flows
+
+
+def status(flows: Workflows) -> RunStatus:
+    found = flows.get("r")
+    assert found
+    return found
+
+
+def fail(*errors: Exception) -> str:
+    """Raises one error at each call, and then succeeds."""
+    calls.append("try")
+    if calls.count("try") <= len(errors):
+        raise errors[calls.count("try") - 1]
+    return "ok"
+
+
+@workflow("notify")
+def notify(run: Run) -> None:
+    run.step("mail", lambda: mail(run.data), attempts=5, backoff="1m")
+
+
+@workflow("dunning")
+def dunning(run: Run) -> str:
+    run.sleep("term", "14d")
+    if run.wait("grace", "paid", timeout="3d"):  # An earlier signal counts.
+        return "paid"
+    run.progress("reminding")
+    run.map("remind", notify, run.data["contacts"])  # starts children, and joins them
+    if run.wait("last call", "paid", timeout="7d"):
+        return "paid late"
+    run.step("suspend", lambda: suspend(run.id))
+    return "suspended"
+
+
+def test_a_late_payment(chronos: Server) -> None:
+    billing = chronos.client.workflows("billing", [dunning, notify])
+    billing.declare()  # A worker calls billing.work().
+    billing.add(dunning, {"contacts": ["ann", "bob"]}, id="invoice-7")
+    chronos.advance("18d", drain=billing)  # drains at each due time
+    assert billing.get("invoice-7").progress == "reminding"  # type: ignore[union-attr]
+    billing.signal("invoice-7", "paid", {"cents": 900})
+    billing.drain()
+    assert billing.result("invoice-7", timeout="5s") == "paid late"
+    assert sorted(calls) == ["ann", "bob"]
+
+
+def test_timeouts(chronos: Server) -> None:
+    flows = begin(chronos, dunning, notify, data={"contacts": []})
+    assert flows.add("dunning", id="r").duplicate
+    chronos.advance("23d", drain=flows)
+    with pytest.raises(TimeoutError, match="still waiting"):
+        flows.result("r", timeout="0s")
+    chronos.advance("1d", drain=flows)
+    assert (status(flows).result, calls) == ("suspended", ["r"])
+    assert flows.signal("r", "paid") == "ended"
+
+
+def test_early_signals_are_consumed_once_in_order(chronos: Server) -> None:
+    @workflow("collect")
+    def collect(run: Run) -> list[Any]:
+        found = [run.wait(f"wait {n}", ["a", "b"], timeout="1h") for n in range(3)]
+        return [one and [one.name, one.data] for one in found]
+
+    flows = chronos.client.workflows("flows", [collect])
+    flows.declare(retention="2d")
+    assert flows.signal("r", "b", 1, idempotency_key="k") == "done"
+    assert flows.signal("r", "b", 1, idempotency_key="k") == "duplicate"
+    flows.signal("r", "other")
+    flows.signal("r", "a", 2)
+    flows.add(collect, id="r", delay="1h")
+    chronos.advance("2h", drain=flows)
+    assert status(flows).result == [["b", 1], ["a", 2], None]
+
+
+def test_retries(chronos: Server) -> None:
+    errors = Defer("10m"), OSError("down"), RetryError("busy", "5h")
+
+    @workflow("flaky")
+    def flaky(run: Run) -> object:
+        pair: Any = run.step("pair", lambda: (1, 2))
+        pair.append(run.step("call", lambda: fail(*errors), attempts=3))
+        run.sleep("replay", "0s")
+        return pair
+
+    flows = begin(chronos, flaky)
+    for by, tries in ("9m", 1), ("1m", 2), ("59m", 2), ("1m", 3), ("299m", 3), ("2m", 4):
+        chronos.advance(by, drain=flows)
+        assert len(calls) == tries
+    assert status(flows).result == [1, 2, "ok"]
+
+
+@pytest.mark.parametrize(
+    ("function", "text", "tries"),
+    [
+        (lambda: fail(OSError("first"), OSError("last")), "OSError: last", 2),
+        (lambda: fail(FinalError("no card")), "no card", 1),
+        (lambda: {fail()}, "is not JSON", 1),
+        (lambda: fail() * (1 << 19), "the limit is 1048576", 1),
+    ],
+)
+def test_a_step_fails_for_good(
+    chronos: Server, function: Callable[[], object], text: str, tries: int
+) -> None:
+    flows = begin(chronos, workflow("doomed")(lambda run: run.step("call", function)))
+    chronos.advance("1d", drain=flows)
+    with pytest.raises(RunFailed, match=text):
+        flows.result("r", timeout="5s")
+    assert len(calls) == tries
+
+
+def test_a_cancellation_joins_the_children_and_compensates(chronos: Server) -> None:
+    @workflow("leg")
+    def leg(run: Run) -> None:
+        try:
+            run.wait("arrival", "arrived")
+        finally:
+            run.step("release", lambda: calls.append("release"))
+
+    @workflow("trip")
+    def trip(run: Run) -> None:
+        run.step("book", lambda: calls.append("book"))
+        try:
+            run.call("leg", leg)
+        except RunCancelled:
+            run.sleep("cool off", "1h")
+            run.step("refund", lambda: calls.append("refund"))
+            raise
+
+    flows = begin(chronos, trip, leg)
+    flows.drain()
+    assert calls == ["book"]
+    assert flows.cancel("r", "changed plans") == "done"
+    chronos.advance("1h", drain=flows)
+    assert (status(flows).state, calls) == ("cancelled", ["book", "release", "refund"])
+
+
+def test_a_large_map_with_a_failed_child(chronos: Server) -> None:
+    @workflow("invert")
+    def invert(run: Run) -> float:
+        return run.step("divide", lambda: 1 / int(run.data), attempts=1)
+
+    @workflow("parent")
+    def parent(run: Run) -> object:
+        try:
+            return run.map("all", invert, range(1100))
+        except ChildError as error:
+            return [error.results[0].state, *error.results[1:]]
+
+    flows = begin(chronos, parent, invert)
+    with flows.start(concurrency=64):
+        assert flows.result("r", timeout="60s") == ["failed", *(1 / n for n in range(1, 1100))]
+
+
+def test_asyncio_with_concurrent_steps(chronos: Server) -> None:
+    async def slow() -> str:
+        await asyncio.to_thread(calls.append, "slow")
+        return "slow"
+
+    @workflow("both")
+    async def both(run: AsyncRun) -> list[Any]:
+        async with asyncio.TaskGroup() as group:
+            flaky = group.create_task(run.step("flaky", partial(fail, OSError()), backoff="0s"))
+            other = group.create_task(run.step("slow", slow))
+        with pytest.raises(StepError):
+            await run.step("bad", lambda: 1 / 0, attempts=1)
+        await run.call("child", notify, "ann")
+        signal = await run.wait("go", "go")
+        return [flaky.result(), other.result(), signal and signal.data]
+
+    async def main(name: str, workflows: list[Workflow]) -> None:
+        async with AsyncClient(chronos.url) as client:
+            flows = client.workflows(name, workflows)
+            await flows.declare()
+            added = await flows.add(both)
+            await flows.drain()
+            async with flows.start(concurrency=2):
+                await flows.signal(added.id, "go", 7)
+                assert await flows.result(added.id, timeout="20s") == ["ok", "slow", 7]
+
+    @workflow("notify")
+    async def notify_async(run: AsyncRun) -> None:
+        await run.step("mail", lambda: mail(run.data))
+
+    for name, child in ("mixed", notify), ("pure", notify_async):
+        calls.clear()
+        asyncio.run(main(name, [both, child]))
+        assert calls == ["try", "slow", "try", "ann"]
+
+
+def test_a_stall_and_a_retry_after_a_deploy(chronos: Server) -> None:
+    def body(is_fixed: bool, run: Run) -> int:
+        run.step("once", lambda: calls.append("once"))
+        if not is_fixed:
+            raise KeyError("a bug")
+        return run.version
+
+    flows = begin(chronos, workflow("buggy", version=2)(partial(body, False)))
+    assert flows.retry("r") == "refused"
+    for _ in range(2):
+        with pytest.raises(KeyError):
+            chronos.advance("1h", drain=flows)
+    until(lambda: status(flows).state == "stalled")
+    assert "a bug" in str(status(flows).failure)
+    assert flows.retry("r") == "done"
+    with pytest.raises(InvalidError, match="needs version 2"):
+        chronos.client.workflows("flows", [workflow("buggy")(partial(body, True))]).drain()
+    fixed = chronos.client.workflows("flows", [workflow("buggy", version=3)(partial(body, True))])
+    chronos.advance("1h", drain=fixed)
+    assert (status(flows).result, calls) == (2, ["once"])
+
+
+def test_a_refused_commit_stalls_the_run_and_keeps_its_outcomes(chronos: Server) -> None:
+    @workflow("long")
+    def long(run: Run) -> None:
+        run.step("once", lambda: calls.append("once"))
+        run.sleep("too long", "10000d")
+
+    flows = begin(chronos, long)
+    for _ in range(2):
+        flows.drain()
+        until(lambda: status(flows).state == "stalled")
+        assert "chronos.schedule.max.delay.ms" in str(status(flows).failure)
+        flows.retry("r")
+    assert calls == ["once"]
+    flows.terminate("r", "given up")
+    with pytest.raises(RunFailed, match="was terminated: given up"):
+        flows.result("r")
+
+
+def test_a_stopping_worker_commits_its_step_and_begins_no_other(chronos: Server) -> None:
+    has_started = threading.Event()
+
+    @workflow("two")
+    def two(run: Run) -> None:
+        run.step("first", first)
+        run.step("second", lambda: calls.append("second"))
+
+    def first() -> None:
+        assert has_started.wait(WAIT)
+        calls.append("first")
+        worker.stop()
+
+    flows = begin(chronos, two)
+    worker = flows.start()
+    has_started.set()
+    worker.wait()
+    assert calls == ["first"]
+    flows.drain()
+    assert (status(flows).state, calls) == ("completed", ["first", "second"])
+
+
+def test_a_commit_whose_response_is_lost(chronos: Server) -> None:
+    @workflow("two")
+    def two(run: Run) -> None:
+        for name in "first", "second":
+            run.step(name, partial(calls.append, name))
+
+    def intercept(route: str, forward: Forward) -> Response | None:
+        response = forward()
+        return None if route == "commit" and len(proxy.bodies(route)) == 1 else response
+
+    flows = begin(chronos, two)
+    with Proxy(chronos.url) as proxy, Client(proxy.url) as client:
+        proxy.intercept = intercept
+        assert client.workflows("flows", [two]).drain() == 2
+        proxy.shutdown()
+    assert (status(flows).state, calls) == ("completed", ["first", "second"])
+    assert [route for route, _ in proxy.requests if route not in ("commit", "receive")] == ["defer"]
+
+
+def test_bad_input(chronos: Server) -> None:
+    bodies: dict[str, Callable[[Run], object]] = {
+        "is repeated": lambda run: [run.step("a", int), run.step("a", int)],
+        "with a unit": lambda run: run.sleep("a", "5"),
+        "give 1 to 255 bytes": lambda run: run.step("", int),
+        "give a number from 1": lambda run: run.step("a", int, attempts=0),
+        "names no signal": lambda run: run.wait("a", []),
+        "give a list": lambda run: run.map("a", notify, "ann"),
+        "the limit is 1024": lambda run: run.progress("x" * 1024),
+        "result is not JSON": lambda _: {1},
+    }
+    flows = begin(chronos, notify, *(workflow(text)(body) for text, body in bodies.items()))
+    for text in [*bodies, "lacks the workflow"]:
+        flows.add(text)
+        with pytest.raises(InvalidError, match=text):
+            flows.drain()
+    requests: dict[str, Callable[[], object]] = {
+        "data is not JSON": lambda: flows.add(notify, {1}),
+        "only the ID of a child": lambda: flows.add(notify, id="~1"),
+        "id is empty": lambda: flows.signal("", "paid"),
+        "unknown option": lambda: flows.declare(ordered=True),  # type: ignore[call-arg]
+        "rename one": lambda: chronos.client.workflows("q", [notify, workflow("notify")(id)]),
+        "needs workflows": chronos.client.workflows("flows").drain,
+    }
+    for text, request in requests.items():
+        with pytest.raises(InvalidError, match=text):
+            request()
+    assert (flows.get("absent"), flows.cancel("absent")) == (None, "unknown")
+    with pytest.raises(NotFoundError):
+        flows.result("absent", timeout="0s")
