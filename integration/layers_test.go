@@ -30,7 +30,7 @@ var layers = map[string]int{
 	"timer/dues":    3,
 	"timer/staging": 4, "timer/index": 4, "timer/window": 4, "timer/dedup": 4, "timer/idfilter": 4,
 	"timer/timertest": 4, "timer/sorted": 4, "timer/budget": 4, "timer/history": 4, "timer/jobfloor": 4,
-	"timer": 5,
+	"timer": 5, "timer/run": 5,
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6, "replication/dueids": 6,
 	"replication/placement": 6, "replication/scrub": 6, "replication/throttle": 6, "replication/objectstore": 6,
@@ -58,6 +58,7 @@ var forbiddenDeps = map[string][]string{
 	"timer/index":   {"log", "timer/staging", "timer/window"},
 
 	"timer/jobfloor": {"log", "log/vfs", "timer/index", pebble},
+	"timer/run":      {"log", "log/vfs", "timer", "timer/index", pebble},
 
 	"replication/progress":  {"log", "log/vfs", "timer/entry", "replication/metadata"},
 	"replication/producers": {"log", "log/vfs", "timer", "timer/index", "replication/metadata"},
@@ -82,7 +83,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
 	"cmd/chronos/internal/service/record",
-	"log/batch/timetext", "log/batch/offsetset", "timer/jobfloor", "replication/input",
+	"log/batch/timetext", "log/batch/offsetset", "timer/jobfloor", "replication/input", "timer/run",
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",

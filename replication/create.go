@@ -203,7 +203,7 @@ func (m *Manager) planTopic(
 	if err == nil {
 		c, configErr := result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
 		err = cmp.Or(configErr, spec.remoteErr, c.CheckRemote(), result.Topic.CheckJobs(&c),
-			metadata.CheckNewConfigs(nil, result.Topic.Configs))
+			result.Topic.CheckRuns(&c, nil), metadata.CheckNewConfigs(nil, result.Topic.Configs))
 	}
 	if err == nil {
 		created.Topic = result.Topic

@@ -27,6 +27,7 @@ func (m *Manager) ConfigOf(t *metadata.Topic) metadata.TopicConfig {
 	if t.HoldsJobs() {
 		c.CleanupCompact = false // A startup default, or an earlier version, may have asked for it.
 	}
+	c.ScheduleEnable = c.ScheduleEnable || c.HoldsRuns // A startup default may turn it off.
 	if t.Restore != nil {
 		c.HeldAt = t.Restore.TakenAt
 	}
@@ -96,7 +97,7 @@ func (m *Manager) checkChange(before, next *metadata.Image, id metadata.TopicID)
 	if err == nil && old.CheckJobs(&was) == nil { // ConfigOf overrides an earlier compaction.
 		err = t.CheckJobs(&c)
 	}
-	return cmp.Or(err, c.CheckRemote())
+	return cmp.Or(err, c.CheckRemote(), t.CheckRuns(&c, old))
 }
 
 // BrokerChange is an atomic change of dynamic broker configs.

@@ -162,6 +162,9 @@ func (m *Manager) planGrowth(
 		return nil, nil, fmt.Errorf("%w: %d; the maximum is %d", metadata.ErrInvalidPartitions,
 			spec.Partitions, metadata.MaxPartitionsPerTopic)
 	}
+	if err := t.CheckGrowth(); err != nil {
+		return nil, nil, err
+	}
 	command := &metadata.AddPartitions{ID: t.ID, From: has, Creator: creatorIn(image, spec.Creator)}
 	before, err := m.assignMore(image, spec, command)
 	if err != nil {

@@ -62,6 +62,7 @@ type Manager struct {
 	eraser        *eraser
 	saver         *upkeep.Worker // saves message IDs to the index
 	propagator    *upkeep.Worker // propagates cancellations and replacements
+	forwarder     *upkeep.Worker // propagates the requests of workflow queues
 	holdChecker   *upkeep.Worker // releases recurring records whose edit has not arrived
 	reopener      *reopener
 	scrubber      *scrub.Scrubber

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/chronosdb/chronosdb/replication/upkeep"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -42,11 +43,8 @@ func (m *Manager) DeliverOnce() (worked bool, err error) {
 		}
 		worked = worked || w
 	}
-	if m.propagator.HasRequests() && m.propagator.ServeRequests() {
-		worked = true
-	}
-	if m.holdChecker.HasRequests() && m.holdChecker.ServeRequests() {
-		worked = true
+	for _, w := range [...]*upkeep.Worker{m.propagator, m.forwarder, m.holdChecker} {
+		worked = w.HasRequests() && w.ServeRequests() || worked
 	}
 	return worked, nil
 }

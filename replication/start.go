@@ -179,10 +179,22 @@ func (m *Manager) newJobs() {
 	m.propagator = upkeep.NewWorker(m.o.Clock,
 		"propagating cancellations and replacements to other partitions",
 		(*partition.Partition).Propagate)
+	// A forward may wait for long, and must not delay the cancellations of other topics.
+	m.forwarder = upkeep.NewWorker(m.o.Clock, "forwarding requests to their runs",
+		(*partition.Partition).Propagate)
+	m.forwarder.IsConcurrent = true
 	m.holdChecker = upkeep.NewWorker(m.o.Clock, "releasing recurring records",
 		(*partition.Partition).CheckHolds)
 	m.propagator.IsConcurrent, m.holdChecker.IsConcurrent = m.broker != nil, true
 	m.reopener = newReopener(m)
+}
+
+func (m *Manager) requestPropagation(p *partition.Partition) {
+	if p.Config().HoldsRuns {
+		m.forwarder.Request(p)
+	} else {
+		m.propagator.Request(p)
+	}
 }
 
 // openSingleNode opens the partitions of a node that is not part of a cluster.
@@ -217,6 +229,7 @@ func (m *Manager) serve() {
 	if !m.o.Manual {
 		m.saver.Start()
 		m.propagator.Start()
+		m.forwarder.Start()
 		m.holdChecker.Start()
 	}
 	m.startSchedules()
@@ -263,7 +276,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Background: m.background, Reserve: m.reserve, Sharing: m.sharing, Tier: m.remote,
 		Inventory: m.inventory, OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnTail: m.keeper.AddTail, RequestCheckpoint: m.keeper.RequestCheckpoint,
-		RequestIDSave: m.saver.Request, RequestPropagation: m.propagator.Request,
+		RequestIDSave: m.saver.Request, RequestPropagation: m.requestPropagation,
 		RequestHoldCheck: m.holdChecker.Request,
 		CommitOnce:       m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, Jobs: task.NewGroup(),

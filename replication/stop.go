@@ -105,6 +105,7 @@ func (m *Manager) stopJobs() {
 		m.saver.Stop()
 		m.holdChecker.Stop()
 		m.propagator.Stop()
+		m.forwarder.Stop()
 	}
 	if m.node != nil {
 		m.node.Jobs.Stop()

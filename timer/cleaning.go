@@ -143,6 +143,8 @@ type lastPass struct {
 	// rowBytes is the size of the rows that the pass has appended again, which end at rowsEnd.
 	rowBytes int64
 	rowsEnd  Offset
+	// factBytes is the size of the facts at the last pass, or at the last daily check.
+	factBytes int64
 	// full holds the record counts of the segments that contained only pending records after the pass,
 	// by segment end offset.
 	full map[Offset]uint64
@@ -202,7 +204,7 @@ func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 		last.overhead, last.archives = 0, 0
 	}
 	bytes -= last.archives
-	pending := s.stats.pendingBytes.Load() + last.rowBytes
+	pending := s.stats.pendingBytes.Load() + last.rowBytes + last.factBytes
 	hasGarbage := bytes > pending/10*18+last.overhead+r.SlackBytes
 	return to, to > s.stagingLog.Start() && hasGarbage
 }
@@ -364,7 +366,10 @@ func (c *cleaner) scanPending(snapshot index.Snapshot) (err error) {
 		}
 		return err == nil
 	})
-	if err = errors.Join(scanErr, err); err != nil {
+	if err = errors.Join(scanErr, err); err == nil {
+		err = c.scanFacts(snapshot)
+	}
+	if err != nil {
 		return err
 	}
 	// The entries of these records differ from their decisions, so relocation must look them up.

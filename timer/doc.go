@@ -77,6 +77,7 @@
 //	unmerged.go                          those that 0.6.0 accepted while a partition was offline
 //	pause.go, run_quota.go               runs that are paused, too late or over a quota
 //	rows.go, row_cache.go, clean_rows.go the cutoffs and pins of schedule IDs
+//	facts.go                             values that the staging log keeps; see package run
 //	job_ids.go                           which IDs need a cutoff; see package jobfloor
 //	trail.go, trail_check.go             the cutoffs of the jobs that a leader has forgotten
 //	cancel_fence.go, due_now.go          the fence, and producers that wait for deliveries

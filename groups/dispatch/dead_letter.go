@@ -64,7 +64,9 @@ func (g *group) deadLetterLoop(q *queue) {
 			return
 		}
 		written, err := len(task.dead), error(nil)
-		if task.settings.WritesDeadLetters && written > 0 {
+		if task.settings.StallsRuns {
+			written, err = task.stall()
+		} else if task.settings.WritesDeadLetters && written > 0 {
 			if written, err = 0, task.pin(); err == nil {
 				written, err = task.write()
 				task.tidyAgain()
@@ -75,8 +77,7 @@ func (g *group) deadLetterLoop(q *queue) {
 		}
 		g.mu.Lock()
 		q.deadLettersStalled = err != nil && pause == letterBackoff.Max
-		q.ledger.Archive(task.dead[:written], task.settings.WritesDeadLetters,
-			task.settings.DeadLetterTopic, g.d.now())
+		task.finishLocked(task.dead[:written])
 		q.wake()
 		g.reconcileLocked(q, g.d.now())
 		g.unlock()
@@ -95,6 +96,14 @@ func (g *group) deadLetterLoop(q *queue) {
 			return
 		}
 		pause = letterBackoff.Next(pause)
+	}
+}
+
+func (t *deadLetterTask) finishLocked(dead []ledger.Dead) {
+	if s := &t.settings; s.StallsRuns {
+		t.q.ledger.Retire(dead)
+	} else {
+		t.q.ledger.Archive(dead, s.WritesDeadLetters, s.DeadLetterTopic, t.g.d.now())
 	}
 }
 

@@ -49,6 +49,8 @@ type Options struct {
 	// MayRead reports whether a principal, which is empty if it is unknown, may read a topic. nil
 	// allows everything.
 	MayRead func(principal, topic string) bool
+	// Stall durably stalls the runs of jobs. It is required if any Settings has StallsRuns.
+	Stall func(ctx context.Context, p share.Partition, jobs []Exhausted) error
 }
 
 // Dispatcher serves all share groups on one broker. It creates the state of a group on demand, and

@@ -146,6 +146,8 @@ type Settings struct {
 	HasLongDelays  bool // see share.LeaseStatus
 	// DeadLetterTopic receives the dead letters if WritesDeadLetters is set.
 	DeadLetterTopic string
+	// StallsRuns replaces the dead letters with calls of Options.Stall.
+	StallsRuns bool
 	// CopiesRecord makes a dead letter include the original record.
 	CopiesRecord bool
 }

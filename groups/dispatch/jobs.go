@@ -256,6 +256,25 @@ func (d *Dispatcher) command(
 func (d *Dispatcher) tryCommand(
 	ctx context.Context, groupID string, p share.Partition, f func(*group, *queue) error,
 ) error {
+	return d.withQueue(ctx, groupID, p, func(g *group, q *queue) error {
+		result := f(g, q)
+		if q.dropErr != nil {
+			return q.dropErr
+		}
+		q.wake()
+		q.needsCheck = true
+		g.scheduleWriteLocked(q)
+		sent, serial := q.requests, q.targetSerial()
+		return cmp.Or(g.awaitQueueLocked(ctx, q, func() bool {
+			return q.confirmed > sent && q.durableSerial >= serial
+		}), result)
+	})
+}
+
+// withQueue runs f under group.mu with the loaded queue of a partition.
+func (d *Dispatcher) withQueue(
+	ctx context.Context, groupID string, p share.Partition, f func(*group, *queue) error,
+) error {
 	g := d.lock(groupID)
 	if g == nil {
 		return ErrFenced
@@ -278,17 +297,7 @@ func (d *Dispatcher) tryCommand(
 	if err := g.refreshLocked(q, d.now()); err != nil {
 		return err
 	}
-	result := f(g, q)
-	if q.dropErr != nil {
-		return q.dropErr
-	}
-	q.wake()
-	q.needsCheck = true
-	g.scheduleWriteLocked(q)
-	sent, serial := q.requests, q.targetSerial()
-	return cmp.Or(g.awaitQueueLocked(ctx, q, func() bool {
-		return q.confirmed > sent && q.durableSerial >= serial
-	}), result)
+	return f(g, q)
 }
 
 // awaitQueueLocked waits for the coordinator to make cond true. It releases group.mu meanwhile.

@@ -59,11 +59,30 @@ func (d *Dispatcher) Settle(
 	return results, lock, err
 }
 
-func (g *group) settleLocked(q *queue, s *Settlement, at ledger.Moment) Settled {
-	var job ledger.Jobs
+// Holds reports for each settlement whether its lease has its record. It changes nothing, and asks
+// no coordinator once the group's state is loaded.
+func (d *Dispatcher) Holds(
+	ctx context.Context, groupID string, p share.Partition, all []Settlement,
+) (isHeld []bool, _ error) {
+	isHeld = make([]bool, len(all))
+	err := d.withQueue(ctx, groupID, p, func(_ *group, q *queue) error {
+		at := d.now()
+		for i := range all {
+			_, isHeld[i] = q.jobOf(&all[i], at)
+		}
+		return nil
+	})
+	return isHeld, err
+}
+
+func (q *queue) jobOf(s *Settlement, at ledger.Moment) (job ledger.Jobs, isHeld bool) {
 	for job = range q.ledger.Jobs(s.Offset, s.Offset+1, at) {
 	}
-	isHeld := s.Lease.IsLease() && job.State == ledger.JobAcquired && job.Owner == s.Lease
+	return job, s.Lease.IsLease() && job.State == ledger.JobAcquired && job.Owner == s.Lease
+}
+
+func (g *group) settleLocked(q *queue, s *Settlement, at ledger.Moment) Settled {
+	job, isHeld := q.jobOf(s, at)
 	if !isHeld || s.Type < ledger.Accept || s.Type > ledger.Renew {
 		isOver := job.State == ledger.JobDead || job.State == "" && s.Offset < q.ledger.Next()
 		result := g.d.settled.explain(q.stateEpoch, s, isOver)

@@ -198,6 +198,19 @@ func (l *Ledger) Dead(limit int) (first []Dead) {
 	return first
 }
 
+// Retire finishes records returned by the last call of Dead, whose failure is stored elsewhere.
+// They count as skipped.
+func (l *Ledger) Retire(dead []Dead) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
+	for _, d := range dead {
+		l.move(&l.from(d.Offset)[0], share.Done, 0)
+		l.counts.Archived++
+		l.totals.Skipped++
+	}
+}
+
 // Archive finishes records returned by the last call of Dead. haveLetters means that their dead
 // letters are durable in topic. Otherwise the group no longer writes dead letters, and the records
 // count as dropped.

@@ -130,7 +130,8 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 	if len(asked) == 0 {
 		return nil
 	}
-	all, err := k.n.collectHolds(k.tasks.Context(), slices.Collect(maps.Values(asked)), true)
+	all, err := k.n.collectHolds(k.tasks.Context(),
+		holdsRequest{Partitions: slices.Collect(maps.Values(asked)), ChecksPins: true})
 	retainedMs := k.retainedMs()
 	for p, key := range asked {
 		pinMs := max(retainedMs, k.letterAgeMs(p, key))

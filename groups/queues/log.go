@@ -75,6 +75,9 @@ func (l *leaderLog) Settings(group string) dispatch.Settings {
 	s.DeadLetterTopic, s.IsAutomatic = to.topic, to.isAutomatic
 	// Dead-lettering a record of the dead-letter topic itself would loop forever.
 	s.WritesDeadLetters = to.topic != "" && to.topic != l.p.Topic()
+	if group == l.p.Topic() && l.n.IsWorkflowQueue(group) {
+		s.WritesDeadLetters, s.StallsRuns = true, true
+	}
 	s.SparesBelow = l.p.SparesBelow()
 	return s
 }

@@ -55,6 +55,7 @@ type Node struct {
 	keeper    *keeper
 	keys      keyWatch
 	lookups   lookups
+	sweeper   *sweeper
 
 	httpWorkers httpWorkers
 	// These two belong to isOrdered.
@@ -73,6 +74,7 @@ func Open(o Options) *Node {
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
 		IsClustered: o.Replicas.Broker() != nil, ChargeLetters: o.ChargeLetters, MayRead: o.MayRead,
+		Stall: n.stallRuns,
 		SessionsOf: func(principal string) int64 {
 			return o.Replicas.LimitOf(metadata.QuotaShareSessions, principal)
 		},
@@ -83,6 +85,7 @@ func Open(o Options) *Node {
 	}
 	n.monitor.start()
 	n.keeper.start()
+	n.serveRuns()
 	o.Replicas.SetOrderedTopics(n.isOrdered)
 	return n
 }

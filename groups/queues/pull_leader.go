@@ -30,8 +30,17 @@ var (
 	settleCall = Call[[]pull.Settlement, pull.Settled]{Name: "settle jobs"}
 )
 
-// handleLease returns a partition's error only if no other partition has a job.
 func (n *Node) handleLease(
+	ctx context.Context, group string, q *pull.LeaseRequest,
+) (pull.Leased, error) {
+	if n.IsWorkflowQueue(group) && !q.Peeks {
+		return n.leaseRuns(ctx, group, q)
+	}
+	return n.leaseJobs(ctx, group, q)
+}
+
+// leaseJobs returns a partition's error only if no other partition has a job.
+func (n *Node) leaseJobs(
 	ctx context.Context, group string, q *pull.LeaseRequest,
 ) (pull.Leased, error) {
 	bytesMax := min(cmp.Or(q.Bytes, leaseJobBytes), leaseJobBytes)

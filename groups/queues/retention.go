@@ -26,6 +26,8 @@ type holdsRequest struct {
 	Version metadata.Version `json:"Version"`
 	// ChecksPins asks for hold.HasUnpinned.
 	ChecksPins bool `json:"ChecksPins,omitempty"`
+	// Group, unless empty, leaves out all other groups. It needs metadata.FeatureWorkflows.
+	Group string `json:"Group,omitempty"`
 }
 
 // hold records that a group still needs a partition's records, starting at offset From.
@@ -77,6 +79,9 @@ func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (foun
 			return nil, err
 		}
 		for i := range overviews {
+			if q.Group != "" && q.Group != overviews[i].ID {
+				continue
+			}
 			all.addGroup(n.o.Replicas.Image(), &overviews[i])
 			for _, p := range n.keeper.unpinnedIn(&overviews[i], checksPins) {
 				all.add(hold{Partition: p, From: math.MaxInt64, HasUnpinned: true})
@@ -94,9 +99,7 @@ func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (foun
 
 // collectHolds asks all coordinator shards for their holds on the partitions. It fails unless every
 // shard responds, because any shard may have a group that reads them.
-func (n *Node) collectHolds(
-	ctx context.Context, partitions []share.Partition, checksPins bool,
-) (holds, error) {
+func (n *Node) collectHolds(ctx context.Context, asked holdsRequest) (holds, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	if err := n.peers.Sync(ctx); err != nil {
@@ -104,7 +107,8 @@ func (n *Node) collectHolds(
 	}
 	all, image := holds{}, n.o.Replicas.Image()
 	for leader, shards := range n.ByLeader(KeysOf(image.Topic(n.o.OffsetsTopic))) {
-		q := holdsRequest{Partitions: partitions, Version: image.Version(), ChecksPins: checksPins}
+		q := asked
+		q.Version = image.Version()
 		for _, shard := range shards {
 			q.Shards = append(q.Shards, shard.Index)
 		}
@@ -204,7 +208,8 @@ func (m *monitor) holdUnfinished(all []*Expiring) {
 	if len(waiting) == 0 {
 		return
 	}
-	found, err := m.n.collectHolds(m.tasks.Context(), slices.Collect(maps.Keys(waiting)), false)
+	found, err := m.n.collectHolds(m.tasks.Context(),
+		holdsRequest{Partitions: slices.Collect(maps.Keys(waiting))})
 	for key, e := range waiting {
 		if err != nil {
 			e.Hold(0, fmt.Sprintf("waits because a group coordinator is unavailable (%v)", err))

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -97,6 +98,10 @@ func (s *Service) beginShare(c *call, in *dispatch.Request) (*dispatch.Call, err
 	in.Partitions = mergeByKey(in.Partitions,
 		func(n *dispatch.RequestPartition) share.Partition { return n.Partition },
 		func(first, dup *dispatch.RequestPartition) { first.Acks = append(first.Acks, dup.Acks...) })
+	if g := s.o.Replicas.Image().Group(in.Group); g != nil && g.Share.Queue.RunsWorkflows {
+		return nil, fmt.Errorf("%w: %s is a workflow queue, whose workers use the HTTP API; use a "+
+			"client library of ChronosDB", errInvalidRequest, in.Group)
+	}
 	in.Principal = c.client.Principal
 	if s.o.Authorizer.Mode() != authz.Off {
 		in.Authorize = func(p share.Partition) error {

@@ -24,6 +24,30 @@ const (
 	HeaderScheduleParent      = "chronos-schedule-parent"
 )
 
+// The headers with which a record starts, signals or cancels a run of a workflow queue.
+const (
+	HeaderRunStart  = runPrefix + "start"
+	HeaderRunSignal = runPrefix + "signal"
+	HeaderRunCancel = runPrefix + "cancel"
+
+	runPrefix = "chronos-run-"
+)
+
+// RunHeader returns which of those headers a name is, in any spelling, or "" if it is none.
+func RunHeader(name []byte) string {
+	if !hasNamespace(name) || len(name) < len(HeaderRunStart) || len(name) > len(HeaderRunSignal) {
+		return ""
+	}
+	var buf [maxNameBytes]byte
+	folded := foldInto(&buf, name)
+	for _, header := range [...]string{HeaderRunStart, HeaderRunSignal, HeaderRunCancel} {
+		if string(folded) == header {
+			return header
+		}
+	}
+	return ""
+}
+
 // The headers that the server adds at delivery. From a client they are plain headers.
 const (
 	HeaderScheduledFor = "chronos-scheduled-for"

@@ -30,6 +30,8 @@ type ControlSummary struct {
 	// Misspelled is the first plain header that resembles a control header, if any. The producer may
 	// have intended to schedule its record.
 	Misspelled NameGuess
+	// RunHeader is the first header for a run of a workflow, if any.
+	RunHeader string
 	// NullKeys counts the records without a key, which a compacted topic refuses.
 	NullKeys int
 	// MinTimestamp and MaxTimestamp are computed from the records. The maximum in the batch header, by
@@ -294,6 +296,9 @@ func (w *walker) match(name []byte) bool {
 	}
 	if w.names.Match(name) {
 		return true
+	}
+	if w.sum.RunHeader == "" {
+		w.sum.RunHeader = RunHeader(name)
 	}
 	if w.guessed < guessesMax && w.sum.Misspelled.Name == "" {
 		w.guessed++

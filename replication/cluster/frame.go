@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/exactjson"
 	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -49,7 +50,7 @@ func (b *Broker) header(kind frameKind) []byte {
 
 // sendJSON sends v as a JSON frame. It does nothing if addr is empty.
 func (b *Broker) sendJSON(addr string, kind frameKind, v any) {
-	body, err := json.Marshal(v)
+	body, err := exactjson.Unescaped(v)
 	if err != nil {
 		b.o.Logger.Error("cannot encode a frame for another broker", zap.Error(err))
 	} else if addr != "" {
@@ -66,7 +67,7 @@ func (b *Broker) sendCall(node int32, kind frameKind, v any) {
 		b.sendJSON(b.addrOf(node), kind, v)
 		return
 	}
-	if body, err := json.Marshal(v); err == nil {
+	if body, err := exactjson.Unescaped(v); err == nil {
 		outer := binary.AppendUvarint(b.header(frameRelay), uint64(node))
 		b.o.Network.Send(b.addrOf(via), len(body) <= urgentBytesMax,
 			[][]byte{outer, b.header(kind), body},

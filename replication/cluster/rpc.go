@@ -119,7 +119,7 @@ func (m Method[Q, A]) Serve(b *Broker, fn func(ctx context.Context, req *Q) (A, 
 		if bulk, isBulk := any(result).(Bulk); err == nil && isBulk {
 			resp.bulk = &bulk
 		} else if err == nil {
-			resp.Body, err = exactjson.Marshal(result)
+			resp.Body, err = exactjson.MarshalUnescaped(result)
 		}
 		if err != nil {
 			resp.Error = err.Error()
@@ -157,7 +157,7 @@ func (m Method[Q, A]) send(c *Call[A], req *Q) {
 	c.pending.deadline = c.b.now() + ticksIn(cmp.Or(m.Timeout, callTimeout)+time.Second)
 	if bulk, isBulk := any(req).(*Bulk); isBulk {
 		c.b.calls.begin(c.pending, &rpcRequest{Method: m.Name, Data: bulk.Data})
-	} else if body, err := exactjson.Marshal(req); err != nil {
+	} else if body, err := exactjson.MarshalUnescaped(req); err != nil {
 		c.pending.response = &rpcResponse{Error: err.Error()}
 		close(c.pending.done)
 	} else {

@@ -50,7 +50,9 @@ func (m *Image) DeadLetterTopic(group, prefix string) (name string, isAutomatic 
 func (t *Topic) HoldsJobs() bool { return t.Config.HoldsJobs() }
 
 // HoldsJobs reports whether retention must ask the share groups before it deletes records.
-func (c *TopicConfig) HoldsJobs() bool { return c.RetentionWaitsForShares || c.AcceptsDeadLetters }
+func (c *TopicConfig) HoldsJobs() bool {
+	return c.RetentionWaitsForShares || c.AcceptsDeadLetters || c.HoldsRuns
+}
 
 // WaitsByDefault reports whether the topic lacks a value of ConfigRetentionWaits, and has the
 // default true. That holds for a dead-letter topic, whatever the server's defaults say.
@@ -67,6 +69,8 @@ func (t *Topic) CheckJobs(c *TopicConfig) error {
 	mark := ConfigRetentionWaits
 	if t.Config.AcceptsDeadLetters {
 		mark = ConfigDeadLetterQueue
+	} else if t.Config.HoldsRuns {
+		mark = ConfigWorkflowEnable
 	}
 	return rejectConfig("%s=compact would delete all but the last job of each key in %s, which holds "+
 		"jobs (%s=true); set %[1]s=delete, and use another topic for compacted state",

@@ -28,6 +28,7 @@ const (
 
 	ConfigShareWorkerWarning = "chronos.share.worker.warning.enable"
 	ConfigShareTimeout       = "chronos.share.timeout.ms"
+	ConfigShareWorkflows     = "chronos.share.workflow.enable"
 )
 
 // FeatureLongJobs covers the time limit of an attempt, the leader's question whether a worker is
@@ -60,6 +61,7 @@ type QueueConfig struct {
 	IsUnique       bool // a partition has one unfinished job for each schedule ID
 
 	HasNoWorkerWarning bool // ready jobs may wait without a worker
+	RunsWorkflows      bool // see Image.IsWorkflowGroup
 }
 
 // TimeLimit returns how long an attempt may take in a group, or 0 if there is no limit. Only a
@@ -159,6 +161,10 @@ var queueConfigs = []ConfigDef{
 		Doc: "How long an attempt may take, in milliseconds, or -1 for no limit. The server renews " +
 			"the locks of Kafka clients until then. The default applies only to queues.",
 	},
+	{
+		Name: ConfigShareWorkflows, Type: ConfigBoolean, Default: "false", level: FeatureWorkflows.Level,
+		Doc: "Whether the group runs the workflows of the workflow queue that has its name.",
+	},
 }
 
 func checkTimeout(v value) string {
@@ -181,6 +187,7 @@ func queueConfigOf(values map[string]value) (c QueueConfig) {
 	c.IsUnique = values[ConfigShareUnique].boolean
 	c.HasNoBurst = values[ConfigShareBurst].text == "false"
 	c.HasNoWorkerWarning = values[ConfigShareWorkerWarning].text == "false"
+	c.RunsWorkflows = values[ConfigShareWorkflows].boolean
 	return c
 }
 

@@ -123,6 +123,10 @@ func (p *Partition) PropagateAtStart() error {
 	if !unpropagated {
 		return nil
 	}
+	if p.config.Load().HoldsRuns { // The homes of its requests have not recovered yet.
+		p.node.RequestPropagation(p)
+		return nil
+	}
 	return p.propagateReady(nil)
 }
 
@@ -268,6 +272,9 @@ func (p *Partition) keepOnlyFor(partitions []int32, batches int) {
 func (p *Partition) propagate(
 	propagations []staging.Propagation, quit <-chan struct{},
 ) (offline []int32, err error) {
+	if p.config.Load().HoldsRuns {
+		return nil, p.forward(propagations, quit)
+	}
 	n := p.siblings()
 	ends, offline, sendErr := p.appendToSiblings(n, propagations)
 	sendErr = cmp.Or(sendErr, p.propagateRemote(propagations))
@@ -301,7 +308,7 @@ func (p *Partition) appendToSiblings(
 ) (ends map[int32]batch.Offset, offline []int32, err error) {
 	byPartition := map[int32][]staging.Command{}
 	for _, prop := range propagations {
-		if !n.isRemote(prop.Partition) {
+		if prop.Request == nil && !n.isRemote(prop.Partition) {
 			byPartition[prop.Partition] = append(byPartition[prop.Partition], prop.Command)
 		}
 	}

@@ -18,6 +18,7 @@ type Queues struct {
 	// isExpected means that Attach will be called. Until then, any partition may have a queue.
 	isExpected bool
 	hasGroups  atomic.Pointer[func() bool]
+	forwarder  atomic.Pointer[Forwarder]
 }
 
 // NewQueues returns the Queues of a node. isExpected means that the node will serve share groups.

@@ -50,6 +50,8 @@ func cancelIDAsLeader(ctx context.Context, n *leaderView, c IDCancellation) (idR
 		switch p := parts[i]; {
 		case p.err != nil:
 			return p.err
+		case p.Config().HoldsRuns:
+			return fmt.Errorf("%w: %s", ErrBadFilter, reasonWakeUp)
 		case c.IsPrefix:
 			var end *entry.Position
 			if c.Reach != nil {

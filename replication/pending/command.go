@@ -57,6 +57,8 @@ const (
 	reasonPaused  = "it is paused, so it would skip the run; resume it, or trigger an extra run"
 )
 
+const reasonWakeUp = "it wakes a run of a workflow; signal, cancel or terminate the run instead"
+
 // Execute applies a command to one pending record, and waits until it is durable and in effect. It
 // is idempotent: a record that is no longer pending is not an error. If ctx ends first, the outcome
 // is unknown.
@@ -80,6 +82,9 @@ func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 		}
 		if err != nil {
 			return Result{}, err
+		}
+		if part.Config().HoldsRuns {
+			return Result{Reason: reasonWakeUp, IsRefused: true}, nil
 		}
 		r, _, err := read(part, e)
 		if errors.Is(err, errNoLongerPending) {

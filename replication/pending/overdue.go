@@ -224,6 +224,8 @@ func (q *overdueRequest) unfinished(
 				return nil, err
 			case part.Schedule() == nil, q.From[part.Number()] == entry.MaxKey:
 				continue
+			case part.Config().HoldsRuns: // A run cannot skip a turn.
+				continue
 			}
 			if _, err := strict.updateIndex(ctx, part); err != nil {
 				return nil, err

@@ -6,7 +6,7 @@ import "github.com/cockroachdb/pebble/v2"
 func (ix *Pebble) Drop(p PartitionNumber) error {
 	err := ix.Summary(p).reset(func() error {
 		return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceSummary,
-			spaceHistory, spaceRows, spaceHolds)
+			spaceHistory, spaceRows, spaceHolds, spaceFacts)
 	})
 	if err == nil {
 		ix.filters.empty(p)
@@ -24,7 +24,7 @@ func (ix *Pebble) Purge(p PartitionNumber) error {
 	ix.summaries.remove(p)
 	defer ix.purges.Add(1)
 	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux, spaceSummary,
-		spaceHistory, spaceRows, spaceHolds, spaceJobs)
+		spaceHistory, spaceRows, spaceHolds, spaceJobs, spaceFacts)
 }
 
 // dropUsed deletes the partition's keys in the given keyspaces, skipping empty ones. After each

@@ -29,7 +29,7 @@ func (ix *Pebble) Erase(ctx context.Context, used []PartitionNumber, all bool) e
 	if all {
 		used = used[len(used)-1:]
 	}
-	withIDs := []byte{spaceIDs, spaceAux, spaceHistory, spaceRows, spaceHolds, spaceJobs}
+	withIDs := []byte{spaceIDs, spaceAux, spaceHistory, spaceRows, spaceHolds, spaceJobs, spaceFacts}
 	from := PartitionNumber(1)
 	for _, to := range used {
 		for _, space := range withIDs {

@@ -40,6 +40,7 @@ type Change struct {
 	IDs       []IDMapping
 	Overrides []Override
 	Rows      []Row
+	Facts     []Fact
 	Holds     map[string]Hold // the schedule IDs whose marks change
 	// RemoveFrom and RemoveTo additionally delete the key range [RemoveFrom, RemoveTo), which may be
 	// empty.
@@ -67,7 +68,7 @@ func (c *Change) Reset() {
 // Len returns the number of operations in the change.
 func (c *Change) Len() int {
 	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.IDs) + len(c.Overrides) + len(c.Rows) +
-		len(c.Holds)
+		len(c.Holds) + len(c.Facts)
 }
 
 // IDMapping maps a schedule ID to its entry. The entry's byte position is not stored.
@@ -97,6 +98,8 @@ type Override struct {
 type Snapshot interface {
 	// Scan calls fn with every entry, in order, until fn returns false.
 	Scan(fn func(e entry.Entry) bool) error
+	// ScanFacts calls fn with the record of every fact, until fn returns false.
+	ScanFacts(fn func(e entry.Entry) bool) error
 	// Override is like Index.Override.
 	Override(first entry.Position) (ov Override, ok bool, err error)
 	Close() error
@@ -162,6 +165,10 @@ type Index interface {
 	Row(p PartitionNumber, id string) (Row, error)
 	// ListRows returns up to limit rows, in ascending order of their IDs, starting at from.
 	ListRows(p PartitionNumber, from string, limit int) ([]Row, error)
+	// Fact returns the fact with a key. It is Deleted if there is none.
+	Fact(p PartitionNumber, key string) (Fact, error)
+	// FactKeys calls fn with the ascending keys in [from, to), until fn returns false.
+	FactKeys(p PartitionNumber, from, to string, fn func(key string) bool) error
 	// Summary returns the summary of the partition's due times. It is valid after Load or Drop, and
 	// stays the same object until the partition is deleted.
 	Summary(p PartitionNumber) *Summary
@@ -172,8 +179,8 @@ type Index interface {
 	Snapshot(p PartitionNumber) (Snapshot, error)
 	// History returns a reader of the keys that Change.SetHistory has written.
 	History(p PartitionNumber) History
-	// Drop deletes the partition's entries, ID mappings, overrides, rows, holds, history and
-	// Applied.
+	// Drop deletes the partition's entries, ID mappings, overrides, rows, holds, facts, history
+	// and Applied.
 	Drop(p PartitionNumber) error
 	// Flush makes all changes so far durable.
 	Flush() error

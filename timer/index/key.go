@@ -23,6 +23,7 @@ const (
 	spaceRows      byte = 8  // partition, schedule ID -> Row
 	spaceHolds     byte = 9  // partition, schedule ID -> Hold
 	spaceJobs      byte = 10 // partition, any bytes -> see package jobindex
+	spaceFacts     byte = 11 // partition, key -> Fact
 )
 
 const (

@@ -50,7 +50,7 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 		control.MessageID = nil
 	}
 	switch {
-	case control.Schedules():
+	case control.Schedules(), p.AsRequests:
 		d.Flags |= FlagControl
 	case p.LogAppendTime:
 		d.Timestamp = p.Now
@@ -83,6 +83,9 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 		options.TimeHeader = []byte(p.Names.Ts)
 	}
 	err = d.schedule(rec, &control, &options, p, &info.Effects)
+	if p.AsRequests {
+		d.Action, d.Flags = ActionRequest, FlagControl
+	}
 	if p.Relayed != nil && control.HasTs && !control.Recurs() {
 		d.keepReplaceable()
 	}

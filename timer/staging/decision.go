@@ -30,6 +30,10 @@ const (
 	// ActionDrop marks a record that is never delivered from the staging log, such as a duplicate by
 	// message ID or an unchanged declaration of a pending job.
 	ActionDrop Action = 2
+	// ActionKeep stores the record as a Fact, and ActionForget deletes the facts that it lists.
+	ActionKeep, ActionForget Action = 3, 4
+	// ActionRequest is a producer's request for a run of a workflow, which is forwarded to its home.
+	ActionRequest Action = 5
 )
 
 // DecisionFlags is a bit set of decision properties.
@@ -238,7 +242,7 @@ func decisionOf(rec []byte) (Decision, error) {
 		return Decision{}, fmt.Errorf("%w: version %d, this server knows %d; start the version"+
 			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionInherited)
 	}
-	if d.Action > ActionDrop || d.Flags&^flagsAll != 0 ||
+	if d.Action > ActionRequest || d.Flags&^flagsAll != 0 ||
 		d.Codec < compression.None || d.Codec > compression.Zstd {
 		return Decision{}, fmt.Errorf("%w: action %d, flags %#x, codec %d; start the version that"+
 			" wrote it, or a newer one", ErrBadDecision, d.Action, d.Flags, d.Codec)

@@ -18,6 +18,12 @@ func (a Action) String() string {
 		return "cancel"
 	case ActionDrop:
 		return "drop"
+	case ActionKeep:
+		return "keep"
+	case ActionForget:
+		return "forget"
+	case ActionRequest:
+		return "request"
 	default:
 		return fmt.Sprintf("Action(%d)", uint8(a))
 	}

@@ -61,6 +61,8 @@ type Plan struct {
 	ExtraRun *ExtraRun
 	// Owner is stored with each recurring record.
 	Owner Owner
+	// AsRequests stages every record as an ActionRequest. Each must have passed run.CheckRecord.
+	AsRequests bool
 	// Transactional makes the records txn-staged, so that they take effect only when their transaction
 	// commits. See Release and Plain.
 	Transactional bool
@@ -89,6 +91,7 @@ type Info struct {
 	Cancels, Duplicates int
 	Endings             int    // declarations that leave no run
 	Unchanged           int    // declarations that leave a pending job as it is, and orphans
+	Requests            int    // for runs of workflows
 	Recurs              bool   // a record recurs; only Release sets it
 	HasDue              bool   // a staged or txn-staged record was due when it was accepted
 	Untrusted           int    // records staged under an untrusted clock
@@ -123,7 +126,7 @@ type Info struct {
 // Pending returns the number of records that wait for their due time or for the end of their
 // transaction.
 func (i *Info) Pending() int64 {
-	return int64(i.Count - i.Cancels - i.Endings - i.Duplicates - i.Unchanged - i.Plain)
+	return int64(i.Count - i.Cancels - i.Endings - i.Duplicates - i.Unchanged - i.Plain - i.Requests)
 }
 
 // Stage converts the client batch src to a staged batch, appends it to dst, and returns the
@@ -252,6 +255,8 @@ func (i *Info) countDecision(d *Decision, p *Plan) {
 		i.Unchanged++
 	case d.Action == ActionDrop:
 		i.Duplicates++
+	case d.Action == ActionRequest:
+		i.Requests, i.Supersedes = i.Requests+1, true
 	case d.id != nil && p.WantIDs:
 		if i.ScheduleIDs == nil {
 			i.ScheduleIDs = map[string]struct{}{}

@@ -27,6 +27,8 @@ type SupersededRef struct {
 type Propagation struct {
 	Partition int32
 	Command   Command
+	// Request, if set, replaces the other fields. It must be sent to the home of its run.
+	Request *Record
 }
 
 // supersededBytesMin is the minimum size of an encoded SupersededRef. The decoder uses it to
@@ -89,8 +91,22 @@ func PropagationsOf(b batch.Batch) ([]Propagation, error) {
 		return nil, nil
 	}
 	var out []Propagation
-	err := eachOptions(b, func(opts ScheduleOptions) { out = opts.appendPropagations(out) })
-	return out, err
+	for w := Walk(b); ; {
+		e, d, ok, err := w.Next()
+		if err != nil || !ok {
+			return out, err
+		}
+		options, err := d.Options()
+		if err == nil && d.Action == ActionRequest {
+			r := &Record{Position: e.Position, Decision: d}
+			r.Record, _, err = batch.ParseRecord(b[e.At:][:e.Length])
+			out = append(out, Propagation{Request: r})
+		}
+		if err != nil {
+			return out, err
+		}
+		out = options.appendPropagations(out)
+	}
 }
 
 // EachScheduleID calls fn for every schedule ID that the records of a staged batch use or cancel.

@@ -173,9 +173,17 @@ func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 			return err
 		}
 	}
+	i.countReleased(d, &options, isDueNow)
+	return nil
+}
+
+func (i *Info) countReleased(d *Decision, options *ScheduleOptions, isDueNow bool) {
 	i.Count++
 	i.MaxDue = max(i.MaxDue, d.Due)
 	switch d.Action {
+	case ActionKeep, ActionForget: // Only the server writes them, and not in a transaction.
+	case ActionRequest:
+		i.countDecision(d, &Plan{})
 	case ActionCancel:
 		i.countDecision(d, &Plan{})
 		i.IDHashes = append(i.IDHashes, HashID(options.Cancel))
@@ -190,7 +198,6 @@ func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 			i.countDueNow(d, &Plan{})
 		}
 	}
-	return nil
 }
 
 // MaxOffset is greater than every real offset. It stands for the first offset of an empty set of

@@ -97,14 +97,16 @@ func EachMessageID(b batch.Batch, fn func(id []byte, appended UnixMs) error) err
 	}
 }
 
-// AppendEntries appends the entries of a staged batch whose CRC was checked.
+// AppendEntries appends the entries of a staged batch whose CRC was checked. Facts have none.
 func AppendEntries(dst []entry.Entry, b batch.Batch) ([]entry.Entry, error) {
 	w := Walk(b)
 	for {
-		e, _, ok, err := w.Next()
+		e, d, ok, err := w.Next()
 		if err != nil || !ok {
 			return dst, err
 		}
-		dst = append(dst, e)
+		if d.Action != ActionKeep {
+			dst = append(dst, e)
+		}
 	}
 }

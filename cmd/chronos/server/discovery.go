@@ -36,6 +36,7 @@ func (s *Server) publishHTTP() api.BrokerConfig {
 func (s *Server) openBackends() httpapi.Backends {
 	b := httpapi.Backends{
 		Schedules: s.replicas, Shares: s.shares, Overviews: s.overview, Workers: s.workers,
+		Runs:    s.shares,
 		Backups: s.replicas.Cuts(), Restores: topicRestores{s.replicas, s.coordinators},
 		ProduceQuota: s.quotaOf(metadata.QuotaProduced), FetchQuota: s.quotaOf(metadata.QuotaFetched),
 		MutationQuota: s.quotaOf(metadata.QuotaMutations), FetchBurst: s.fetchBurst,

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/run"
 )
 
 // Backend reaches the group coordinators and the partition leaders. The methods with a context
@@ -72,11 +73,16 @@ type Job struct {
 	Headers    []batch.Header `json:"Headers,omitempty"`
 	// IsSuspect means that the job may have crashed its workers.
 	IsSuspect bool `json:"IsSuspect,omitempty"`
+	// Run is set in a workflow queue, with all its values.
+	Run *run.Run `json:"Run,omitempty"`
 }
 
-// Bytes returns the size of the job's key, value and headers.
+// Bytes returns the size of the job's key, value, headers and run.
 func (j *Job) Bytes() int {
 	bytes := len(j.Key) + len(j.Value)
+	if j.Run != nil {
+		bytes += int(j.Run.Size())
+	}
 	for _, h := range j.Headers {
 		bytes += len(h.Key) + len(h.Value)
 	}

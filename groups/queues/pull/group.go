@@ -59,12 +59,8 @@ func (g *group) countLocked(c *Caller, isPoll bool, delta int) {
 	if has, isKnown := g.workers[c.Worker]; isKnown || delta > 0 && len(g.workers) < WorkersMax {
 		g.workers[c.Worker] = max(has+delta, 0)
 	}
-	if mu := &g.n.mu; isPoll {
-		mu.polls += delta
-		mu.pollsBy[c.Principal] += int64(delta)
-		if mu.pollsBy[c.Principal] == 0 {
-			delete(mu.pollsBy, c.Principal)
-		}
+	if isPoll {
+		g.n.countPollLocked(c.Principal, delta)
 	}
 }
 

@@ -141,27 +141,71 @@ func (n *Node) enter(groupID string, c *Caller, isPoll bool) (*group, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	g, free := n.mu.groups[groupID], int64(n.o.PollsMax-n.mu.polls)
-	hasItsShare := n.o.HasUsers && n.mu.pollsBy[c.Principal] >= pollsPerFree*free
+	g := n.mu.groups[groupID]
 	switch {
 	case n.stopping.Err() != nil:
 		return nil, errStopping
 	case g == nil && len(n.mu.groups) >= groupsMax:
 		return nil, fmt.Errorf("%w: %d groups have HTTP workers here; use another broker", ErrBusy,
 			groupsMax)
-	case isPoll && (free <= 0 || hasItsShare):
-		return nil, fmt.Errorf("%w: %d polls are waiting; let each poll ask for more jobs, or raise "+
-			"--http-max-worker-connections and the file descriptor limit", ErrBusy, n.mu.polls)
-	case userLimit > 0 && n.mu.pollsBy[c.Principal] >= userLimit:
-		return nil, fmt.Errorf("%w: %s has %d at this broker, and its quota max_share_sessions is %d; "+
-			"let each poll ask for more jobs, or raise the quota",
-			ErrUserLimit, c.Principal, n.mu.pollsBy[c.Principal], userLimit)
-	case g == nil:
+	case isPoll:
+		if err := n.admitPollLocked(c.Principal, userLimit); err != nil {
+			return nil, err
+		}
+	}
+	if g == nil {
 		g = n.newGroupLocked(groupID)
 	}
 	n.mu.busy++
 	g.countLocked(c, isPoll, 1)
 	return g, nil
+}
+
+func (n *Node) admitPollLocked(principal string, userLimit int64) error {
+	free := int64(n.o.PollsMax - n.mu.polls)
+	hasItsShare := n.o.HasUsers && n.mu.pollsBy[principal] >= pollsPerFree*free
+	switch {
+	case free <= 0 || hasItsShare:
+		return fmt.Errorf("%w: %d polls are waiting; let each poll ask for more jobs, or raise "+
+			"--http-max-worker-connections and the file descriptor limit", ErrBusy, n.mu.polls)
+	case userLimit > 0 && n.mu.pollsBy[principal] >= userLimit:
+		return fmt.Errorf("%w: %s has %d at this broker, and its quota max_share_sessions is %d; "+
+			"let each poll ask for more jobs, or raise the quota",
+			ErrUserLimit, principal, n.mu.pollsBy[principal], userLimit)
+	}
+	return nil
+}
+
+func (n *Node) countPollLocked(principal string, delta int) {
+	n.mu.polls += delta
+	n.mu.pollsBy[principal] += int64(delta)
+	if n.mu.pollsBy[principal] == 0 {
+		delete(n.mu.pollsBy, principal)
+	}
+}
+
+// AsPoll counts another long wait as a poll. The context of wait also ends when Close begins.
+func (n *Node) AsPoll(
+	ctx context.Context, principal string, wait func(context.Context) error,
+) error {
+	userLimit := n.o.PollsOf(principal)
+	n.mu.Lock()
+	err := n.admitPollLocked(principal, userLimit)
+	if err == nil {
+		n.countPollLocked(principal, 1)
+	}
+	n.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.stopping, cancel)()
+	err = wait(ctx)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.countPollLocked(principal, -1)
+	return err
 }
 
 func (g *group) leave(c *Caller, isPoll bool) {

@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"encoding"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"reflect"
 	"regexp"
@@ -26,15 +28,26 @@ var (
 const escape = `\udc`
 
 // Marshal is json.Marshal.
-func Marshal(v any) ([]byte, error) {
-	text, err := json.Marshal(v)
+func Marshal(v any) ([]byte, error) { return marshalWith(json.Marshal, v) }
+
+// MarshalUnescaped is Marshal with the output of Unescaped.
+func MarshalUnescaped(v any) ([]byte, error) { return marshalWith(Unescaped, v) }
+
+var noEscapes = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.EscapeForHTML(false),
+	jsontext.EscapeForJS(false))
+
+// Unescaped is json.Marshal without the escapes for web pages, so that no json.RawMessage grows.
+func Unescaped(v any) ([]byte, error) { return jsonv2.Marshal(v, noEscapes) }
+
+func marshalWith(marshal func(any) ([]byte, error), v any) ([]byte, error) {
+	text, err := marshal(v)
 	if err != nil || !bytes.Contains(text, []byte("\ufffd")) { // Each invalid byte leaves one.
 		return text, err
 	}
 	hidden := reflect.New(reflect.TypeOf(v)).Elem()
 	hidden.Set(reflect.ValueOf(v))
 	replaceStrings(hidden, hide)
-	text, err = json.Marshal(hidden.Interface())
+	text, err = marshal(hidden.Interface())
 	return bytes.ReplaceAll(text, []byte(placeholder), []byte(escape)), err
 }
 

@@ -74,6 +74,9 @@ type (
 	// ScheduleStep is timer.Schedule.step. A step reads the staging log, updates the index and appends
 	// to the partition.
 	ScheduleStep one
+	// Runs is partition.Runs.mu. It is held while facts are read, and their change is appended.
+	Runs one
+
 	// DedupSaving is dedup.Tracker.saving. It is held during each change of the message IDs on disk.
 	DedupSaving one
 

@@ -37,6 +37,11 @@ var recordRoutes = map[string]struct {
 	"POST /v1/schedules/{topic}/{partition}/{position}/trigger":       {"", producerRate, 200},
 	"POST /v1/shares/{group}/jobs/{topic}/{partition}/{offset}/retry": {"", producerRate, 200},
 
+	"GET /v1/queues/{topic}/runs":    {"", consumerRate, 503},
+	"GET /v1/queues/{topic}/run":     {"?id=a", consumerRate, 503},
+	"POST /v1/queues/{topic}/runs":   {" {}", producerRate, 503},
+	"POST /v1/shares/{group}/commit": {" {}", producerRate, 503},
+
 	"POST /v1/schedules/{topic}/{partition}/{position}/now":  {"", producerRate, 200},
 	"POST /v1/schedules/{topic}/{partition}/{position}/move": {` {"in":"1s"}`, producerRate, 200},
 

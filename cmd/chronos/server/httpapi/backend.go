@@ -23,6 +23,7 @@ type Backends struct {
 	Shares     Shares
 	Overviews  Overviews
 	Records    Records
+	Runs       Runs
 	Workers    *pull.Node // must be closed before the API
 	Admin      *admin.Node
 	Backups    Backups

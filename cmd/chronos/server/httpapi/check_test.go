@@ -218,6 +218,15 @@ func TestRouteMatrix(t *testing.T) {
 		"POST /v1/shares/{group}/extend":   {" {}", grant(idle, acl.Read), 503, 403, 401},
 		"POST /v1/shares/{group}/defer":    {" {}", grant(idle, acl.Read), 503, 403, 401},
 
+		// Nor has it one for workflows.
+		"POST /v1/queues/{topic}/runs":      {" {}", grant(orders, acl.Write), 503, 403, 401},
+		"GET /v1/queues/{topic}/runs":       {"", grant(orders, acl.Read), 503, 403, 401},
+		"GET /v1/queues/{topic}/runs/count": {"", grant(orders, acl.Describe), 503, 403, 401},
+		"GET /v1/queues/{topic}/run":        {"?id=a", grant(orders, acl.Read), 503, 403, 401},
+		"POST /v1/shares/{group}/commit": {
+			" {}", append(grant(idle, acl.Read), grant(acl.OfTopic("idle"), acl.Read, acl.Write)...), 503, 403, 401,
+		},
+
 		"GET /v1/acls/check": {"?principal=User:a&operation=Alter&resource_type=Cluster", describe, 200, 403, 401},
 	}
 	fill := strings.NewReplacer("{topic}", "orders", "{partition}", "0", "{position}", "3.0.0", "{group}", "idle",

@@ -1541,6 +1541,87 @@ paths:
               schema: { $ref: "#/components/schemas/Produced" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/queues/{topic}/runs:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+    post:
+      operationId: changeRuns
+      tags: [queues]
+      x-permission: Write on the topic. To retry, terminate or delete, also Read
+      summary: Start, signal, cancel, retry, terminate or delete runs of workflows
+      description: >-
+        The requests for one run take effect in their order. After an error, some may have taken effect.
+        A start with an id and a signal with an idempotency_key are safe to repeat.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RunRequests" }
+            example: { requests: [{ op: start, id: invoice-7, workflow: dunning, data: { invoice: 7 } }] }
+      responses:
+        "200":
+          description: A result for each request. All changes are durable.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RunResults" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: listRuns
+      tags: [queues]
+      x-permission: Read on the topic
+      summary: List the runs of a workflow queue
+      parameters:
+        - { name: state, in: query, schema: { $ref: "#/components/schemas/RunState" } }
+        - { name: workflow, in: query, schema: { type: string } }
+        - { name: version, in: query, schema: { type: integer, format: int64, minimum: 1 } }
+        - { name: parent, in: query, description: Only the children of the run with this ID, schema: { type: string } }
+        - { name: id_prefix, in: query, schema: { type: string } }
+        - { name: limit, in: query, schema: { type: integer, format: int64, minimum: 1, maximum: 1000, default: 100 } }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: A page, sorted by partition and ID
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RunList" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/queues/{topic}/runs/count:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+    get:
+      operationId: countRuns
+      tags: [queues]
+      x-permission: Describe on the topic
+      summary: Count the runs of a workflow queue by state
+      responses:
+        "200":
+          description: The counts
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RunCounts" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/queues/{topic}/run:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+    get:
+      operationId: showRun
+      tags: [queues]
+      x-permission: Read on the topic
+      summary: Show a run, or wait for its end
+      parameters:
+        - { name: id, in: query, required: true, schema: { type: string } }
+        - { name: wait, in: query, description: "How long to wait for the end, with a unit. The server waits at most 45 s", schema: { type: string } }
+        - { name: values, in: query, description: Add all that the run has stored, schema: { type: boolean, default: false } }
+      responses:
+        "200":
+          description: The run
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Run" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/shares:
     get:
       operationId: listShares
@@ -1959,6 +2040,30 @@ paths:
             example: { receipt: RECEIPT, in: 5m }
       responses:
         "200": { $ref: "#/components/responses/Settlement" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/commit:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: commitRuns
+      tags: [workers]
+      x-permission: Read on the group, and Read and Write on the topic
+      summary: Store what the workers of runs have done
+      description: >-
+        Each commit is atomic, and safe to repeat at any broker. One that suspends or ends its run also finishes the job.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RunCommits" }
+            example: { commits: [{ receipt: RECEIPT, id: invoice-7, revision: "3.0.0", inputs: 0, end: { state: completed } }] }
+      responses:
+        "200":
+          description: A result for each commit
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RunResults" }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/shares/{group}/pause:
@@ -4042,6 +4147,7 @@ components:
           maxItems: 1000
           items: { type: string }
           description: Receipts of jobs to complete at once
+        runs: { type: boolean, description: "The worker runs workflows. A workflow queue requires it, and other queues refuse it" }
     Received:
       type: object
       required: [jobs]
@@ -4049,6 +4155,7 @@ components:
         lock_ms: { type: integer, format: int64, description: How long the jobs are locked; absent without jobs }
         timeout_ms: { type: integer, format: int64, description: "How long these attempts may take; absent without a limit. Extensions are refused from a minute later" }
         results: { type: array, items: { $ref: "#/components/schemas/Settled" }, description: One for each receipt in complete }
+        retry: { $ref: "#/components/schemas/StepRetry" }
         jobs:
           type: array
           items:
@@ -4067,6 +4174,7 @@ components:
               id: { type: string, description: The schedule ID }
               id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
               parent: { type: string, description: "Names this job in the schedule of a successor with its ID" }
+              run: { $ref: "#/components/schemas/Run" }
               key: { type: string }
               key_base64: { type: string, description: Replaces key if it is not valid UTF-8 }
               value: { type: string }
@@ -4080,6 +4188,188 @@ components:
                     name: { type: string }
                     value: { type: string }
                     value_base64: { type: string }
+    RunState:
+      type: string
+      x-extensible-enum: [unstarted, waiting, active, stalled, completed, failed, cancelled, terminated]
+    RunCall:
+      type: string
+      x-extensible-enum: [step, sleep, wait, map]
+    RunRequests:
+      type: object
+      additionalProperties: false
+      required: [requests]
+      properties:
+        requests:
+          type: array
+          maxItems: 1000
+          items:
+            title: RunRequest
+            type: object
+            additionalProperties: false
+            required: [op]
+            properties:
+              op: { type: string, enum: [start, signal, cancel, retry, terminate, delete] }
+              id: { type: string, description: "At most 255 bytes. A start without it gets a random one" }
+              workflow: { type: string, description: The workflow to start }
+              name: { type: string, description: The name of a signal }
+              data: { description: "Any JSON of at most 1 MiB, for a start or a signal" }
+              idempotency_key: { type: string, description: A run takes one signal with each name and key }
+              reason: { type: string, description: For cancel and terminate }
+              delay: { type: string, description: "Delays a start by a duration with a unit" }
+              at: { type: string, description: The time of a start }
+    RunResults:
+      type: object
+      required: [results]
+      properties:
+        results:
+          type: array
+          items:
+            title: RunResult
+            type: object
+            required: [id, result]
+            properties:
+              id: { type: string }
+              result:
+                type: string
+                x-extensible-enum: [done, duplicate, ended, unknown, lost, full, refused, invalid]
+                description: >-
+                  Only done has changed something, apart from a commit that gets full, which is stored and stalls its
+                  run. lost means that the worker no longer has the run, and must stop.
+              detail: { type: string }
+              revision: { type: string, description: For the worker's next commit }
+              cancelled: { type: boolean, description: The run of the commit has been cancelled }
+              turn_ended: { type: boolean, description: The commit has finished its job }
+    Run:
+      type: object
+      required: [id, state, changed_ms, revision, inputs]
+      properties:
+        id: { type: string }
+        workflow: { type: string }
+        version: { type: integer, format: int64, description: "Absent until the first commit" }
+        state: { $ref: "#/components/schemas/RunState" }
+        parent: { type: string }
+        open_children: { type: integer, format: int64 }
+        started_ms: { type: integer, format: int64 }
+        changed_ms: { type: integer, format: int64 }
+        due_ms: { type: integer, format: int64, description: "When an open run is next due; absent if it waits only for an input" }
+        expires_ms: { type: integer, format: int64 }
+        cancelled: { type: boolean, description: A cancellation has been requested }
+        reason: { type: string, description: Why the run has stalled }
+        progress: { description: The last progress that the workflow has reported }
+        result: { description: Of a run that has ended. Not in a list }
+        revision: { type: string, description: Opaque. A commit repeats it }
+        inputs: { type: integer, format: int64, description: "A commit repeats it" }
+        values_cut: { type: boolean, description: The run is so far above its limits that values are left out }
+        values:
+          type: array
+          items:
+            title: RunValue
+            type: object
+            required: [kind, sequence, at_ms, data]
+            properties:
+              kind: { type: string, x-extensible-enum: [data, outcome, failure, deadline, children, child, signal, cancellation, result] }
+              call: { $ref: "#/components/schemas/RunCall" }
+              name: { type: string }
+              index: { type: integer, format: int64, description: "The attempt of a step, or the place of a child" }
+              key: { type: string, description: Of a signal }
+              sequence: { type: integer, format: int64 }
+              at_ms: { type: integer, format: int64 }
+              state: { $ref: "#/components/schemas/RunState" }
+              data: { description: Any JSON }
+    RunList:
+      type: object
+      required: [runs]
+      properties:
+        runs: { type: array, items: { $ref: "#/components/schemas/Run" } }
+        next_cursor: { type: string, description: Even an empty page may have one }
+    RunCounts:
+      type: object
+      required: [counts]
+      properties:
+        counts:
+          type: object
+          additionalProperties: { type: integer, format: int64 }
+          description: By state. Waiting and active runs count as open
+    RunCommits:
+      type: object
+      additionalProperties: false
+      required: [commits]
+      properties:
+        commits: { type: array, maxItems: 1000, items: { $ref: "#/components/schemas/RunCommit" } }
+    RunCommit:
+      type: object
+      additionalProperties: false
+      description: It has at most 1000 values, children and timers
+      required: [receipt, id, revision, inputs]
+      properties:
+        receipt: { type: string }
+        id: { type: string }
+        revision: { type: string, description: "That of the job's run, or of the last commit" }
+        inputs: { type: integer, format: int64, description: "That of the job's run" }
+        version: { type: integer, format: int64, description: "That of the worker's workflow. The first commit stores it. The default is 1" }
+        values:
+          type: array
+          items:
+            title: NewRunValue
+            type: object
+            additionalProperties: false
+            required: [kind, call, name]
+            properties:
+              kind: { type: string, enum: [outcome, failure] }
+              call: { $ref: "#/components/schemas/RunCall" }
+              name: { type: string }
+              index: { type: integer, format: int64 }
+              data: { description: Any JSON of at most 1 MiB }
+        progress: { description: Any JSON of at most 1 KiB }
+        children:
+          type: array
+          items:
+            title: RunChildren
+            type: object
+            additionalProperties: false
+            required: [name, workflow, data]
+            properties:
+              name: { type: string, description: The name of the call }
+              index: { type: integer, format: int64, description: "The place of the first child in the call" }
+              workflow: { type: string }
+              data: { type: array, items: { description: The data of one child } }
+        cancel_children: { type: boolean }
+        suspend:
+          title: RunSuspension
+          type: object
+          additionalProperties: false
+          description: Ends the turn until the next input or the earliest timer
+          properties:
+            timers:
+              type: array
+              items:
+                title: RunTimer
+                type: object
+                additionalProperties: false
+                required: [call, name, after_ms]
+                properties:
+                  call: { $ref: "#/components/schemas/RunCall" }
+                  name: { type: string }
+                  index: { type: integer, format: int64 }
+                  after_ms: { type: integer, format: int64, description: "It counts only the first time that the run gets this timer" }
+        end:
+          title: RunEnd
+          type: object
+          additionalProperties: false
+          required: [state]
+          properties:
+            state: { type: string, enum: [completed, failed, cancelled] }
+            data: { description: The result }
+    StepRetry:
+      type: object
+      description: The retry settings of a workflow queue, which are the defaults of its steps
+      required: [attempts, backoff_ms, backoff_factor, backoff_max_ms, backoff_jitter]
+      properties:
+        attempts: { type: integer, format: int64 }
+        backoff_ms: { type: integer, format: int64 }
+        backoff_factor: { type: number, format: double }
+        backoff_max_ms: { type: integer, format: int64 }
+        backoff_jitter: { type: number, format: double }
     JobReceipts:
       type: object
       additionalProperties: false
@@ -4367,6 +4657,8 @@ components:
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
         replace_jobs: { type: boolean, deprecated: true, description: "Has no effect, and must not be false" }
+        workflows: { type: boolean, description: Make it a queue for the runs of workflows }
+        retention: { type: string, description: "How long a workflow queue keeps a run after its end. A new queue has 7d" }
         update: { type: boolean, description: Let the given fields replace existing settings. Fewer partitions or other replicas still conflict }
         dry_run: { type: boolean, description: Only validate the plan }
     QueuePlan:
@@ -4762,6 +5054,8 @@ components:
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
         replace_jobs: { type: boolean, deprecated: true, description: "Has no effect, and must not be false" }
+        retention: { type: string, description: "How long a workflow queue keeps a run after its end. A new queue has 7d" }
+        workflows: { type: boolean, description: "It is fixed when a queue is created, so a change refuses it" }
         dry_run: { type: boolean, description: Only validate the change }
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished }
         key_ordering: { type: boolean }
@@ -4820,6 +5114,7 @@ components:
             - urn:chronosdb:problem:invalid-receipt
             - urn:chronosdb:problem:foreign-receipt
             - urn:chronosdb:problem:stale-preview
+            - urn:chronosdb:problem:unknown-run
         title: { type: string }
         status: { type: integer, format: int64 }
         detail: { type: string, description: Human-readable cause and remedy }

@@ -284,5 +284,5 @@ var problemKinds = []problemKind{
 	kindUnknownJob, kindJobState, kindUnknownRecord, kindUnknownUser,
 	kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
 	kindUnknownBroker, kindCutGone, kindDiverged,
-	kindLockLost, kindInvalidReceipt, kindForeignReceipt, kindStale,
+	kindLockLost, kindInvalidReceipt, kindForeignReceipt, kindStale, kindUnknownRun,
 }

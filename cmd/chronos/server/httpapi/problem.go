@@ -76,6 +76,7 @@ var (
 	kindRefused      = problemKind{"refused", "Conflict with the current state", http.StatusConflict}
 	kindStale        = problemKind{"stale-preview", "The preview is stale", http.StatusConflict}
 
+	kindUnknownRun = problemKind{"unknown-run", "No such run", http.StatusNotFound}
 	kindUnknownJob = problemKind{"unknown-job", "No such job", http.StatusNotFound}
 	kindJobState   = problemKind{"job-state", "The job cannot be changed now", http.StatusConflict}
 

@@ -108,7 +108,8 @@ func (c *call) produce(mayCreate func() error) (any, error) {
 	return responseOf(result)
 }
 
-func (c *call) readRecords(memory *reservation) ([]ingest.Record, error) {
+// readProduced reads a body, and charges it to the produce quota.
+func (c *call) readProduced(memory *reservation) ([]byte, error) {
 	if err := checkMediaType(c.request); err != nil {
 		return nil, err
 	}
@@ -122,6 +123,14 @@ func (c *call) readRecords(memory *reservation) ([]ingest.Record, error) {
 		return nil, err
 	case err != nil:
 		return nil, unreadBody(err)
+	}
+	return body, nil
+}
+
+func (c *call) readRecords(memory *reservation) ([]ingest.Record, error) {
+	body, err := c.readProduced(memory)
+	if err != nil {
+		return nil, err
 	}
 	records, err := ingest.Decode(body, c.request.Header.Values("Idempotency-Key"))
 	if err != nil {

@@ -39,6 +39,7 @@ type Received struct {
 	LockMs    int64         `json:"lock_ms,omitempty"`
 	TimeoutMs int64         `json:"timeout_ms,omitempty"`
 	Results   []Settled     `json:"results,omitzero"` // for the receipts in complete
+	Retry     *StepRetry    `json:"retry,omitempty"`  // only with the jobs of a workflow queue
 }
 
 // ReceivedJob is one attempt of a job.
@@ -59,6 +60,7 @@ type ReceivedJob struct {
 	Value       *string      `json:"value,omitempty"`
 	ValueBase64 *string      `json:"value_base64,omitempty"`
 	Headers     []Header     `json:"headers,omitempty"`
+	Run         *Run         `json:"run,omitempty"`
 }
 
 func receivedJobOf(j *pull.Job, receipts pull.Receipts) ReceivedJob {
@@ -86,6 +88,7 @@ type receiveBody struct {
 	Max      *int     `json:"max"`
 	Wait     *span    `json:"wait"`
 	Complete []string `json:"complete"` // it gets empty results
+	Runs     bool     `json:"runs"`
 }
 
 // span is a duration in a worker's request. It needs a unit, because other queues count seconds
@@ -163,6 +166,9 @@ func receiveJobs(c *call) (any, error) {
 	if err := c.readPullBody(&body); err != nil {
 		return nil, err
 	}
+	if err := c.checkWorkerKind(body.Runs, len(body.Complete) > 0); err != nil {
+		return nil, err
+	}
 	r := &pull.Request{Caller: c.worker(), Max: 1}
 	if body.Max != nil {
 		r.Max = *body.Max
@@ -203,6 +209,7 @@ func receiveJobs(c *call) (any, error) {
 			out.Jobs[i].Parent = parentOf(&d.Jobs[i])
 		}
 	}
+	c.addRuns(&out.Received, d.Jobs)
 	return out, nil
 }
 

@@ -129,7 +129,12 @@ type deferBody struct {
 	In *span `json:"in"`
 }
 
-func completeJobs(c *call) (any, error) { return c.settlePlainly(ledger.Accept) }
+func completeJobs(c *call) (any, error) {
+	if c.isWorkflowQueue() {
+		return nil, errCompletesRun
+	}
+	return c.settlePlainly(ledger.Accept)
+}
 
 func extendJobs(c *call) (any, error) { return c.settlePlainly(ledger.Renew) }
 

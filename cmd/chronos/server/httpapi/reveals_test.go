@@ -16,7 +16,8 @@ func (d *apiSpec) mayHoldRecords(t *testing.T, node any) bool {
 	case map[string]any:
 		for name, child := range node {
 			isRaw := strings.Contains(name, "/") && name != "application/json" && name != "application/yaml"
-			if isRaw || name == "key_base64" || name == "value_base64" || name == "failures" || d.mayHoldRecords(t, child) {
+			isContent := slices.Contains([]string{"key_base64", "value_base64", "failures", "values_cut"}, name)
+			if isRaw || isContent || d.mayHoldRecords(t, child) {
 				return true
 			}
 		}

@@ -60,6 +60,7 @@ func (r route) isCommand() bool { return r.mutates && classes[r.class].isAudited
 
 const (
 	schedulePath = "/v1/schedules/{topic}/{partition}/{position}"
+	runsPath     = "/v1/queues/{topic}/runs"
 	topicPath    = "/v1/topics/{topic}"
 	sharePath    = sharesPrefix + "{group}"
 	jobPath      = sharePath + "/jobs/{topic}/{partition}/{offset}"
@@ -325,6 +326,23 @@ var routes = []route{
 	{
 		method: "POST", path: "/v1/queues", body: true, mutates: true,
 		check: onNewQueue, handle: viaAdmin(createQueue),
+	},
+	{
+		method: "POST", path: runsPath, body: true, mutates: true, class: produces,
+		check: onTopic(acl.Write), handle: changeRuns, quota: produced,
+	},
+	{
+		method: "GET", path: runsPath, query: runsQuery, scans: true, reveals: true,
+		check: onTopic(acl.Read), handle: listRuns, quota: fetched,
+	},
+	{method: "GET", path: runsPath + "/count", check: onTopic(acl.Describe), handle: countRuns},
+	{
+		method: "GET", path: "/v1/queues/{topic}/run", query: []string{"id", "wait", "values"},
+		class: pulls, reveals: true, check: onTopic(acl.Read), handle: showRun, quota: fetched,
+	},
+	{
+		method: "POST", path: sharePath + "/commit", body: true, mutates: true, class: produces,
+		check: onCommits, handle: commitRuns, quota: produced,
 	},
 	{method: "GET", path: "/v1/shares", query: sharesQuery, check: onListedGroups, handle: listShares},
 	{

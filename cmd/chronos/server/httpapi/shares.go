@@ -55,11 +55,14 @@ func keepGroupEscaped(r *http.Request) *http.Request {
 	return r
 }
 
-// sharesPathOf makes /v1/queues another name of /v1/shares, apart from its own two routes.
+// queueActions are the routes below /v1/queues/{topic} that address the topic, not a group.
+var queueActions = []string{"records", "run", "runs", "runs/count"}
+
+// sharesPathOf makes /v1/queues another name of /v1/shares, apart from its own routes.
 func sharesPathOf(method, path string) string {
 	rest, isBelow := strings.CutPrefix(path, "/v1/queues/")
 	switch _, action, _ := strings.Cut(rest, "/"); {
-	case isBelow && action != "records":
+	case isBelow && !slices.Contains(queueActions, action):
 		return sharesPrefix + rest
 	case path == "/v1/queues" && method == "GET":
 		return "/v1/shares"

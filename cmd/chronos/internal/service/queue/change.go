@@ -25,6 +25,7 @@ func NewChange(flags *pflag.FlagSet) *Creation {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	own.SortFlags = false
 	c.o.register(own)
+	own.Lookup("workflows").Hidden = true // checkChange says why it cannot be changed.
 	own.VisitAll(func(f *pflag.Flag) {
 		if f.Name == "group" || f.Name == "dry-run" {
 			return
@@ -65,6 +66,9 @@ func named(all []setting) (kept []setting) {
 func (a admin) planChange(ctx context.Context, o *options) (*Plan, error) {
 	s, err := a.lookAtQueue(ctx, o)
 	if err != nil {
+		return nil, err
+	}
+	if err := o.checkChange(&s); err != nil {
 		return nil, err
 	}
 	topic, deadLetters := named(o.topicSettings()), named(o.deadLetterSettings())

@@ -46,6 +46,8 @@ type options struct {
 	lock, timeout        time.Duration
 	limits               Limits
 	replacesJobs, dryRun bool
+	holdsRuns            bool
+	runRetention         time.Duration
 	// declared is the zero value unless the settings come from a file.
 	declared declaration
 	// isChange means that the queue exists, and that a flag which is not set has no default.
@@ -90,6 +92,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	for _, r := range o.limits.rows() {
 		r.register(f)
 	}
+	o.registerWorkflows(f)
 	// The libraries of 0.6.0 send it, and a cluster at that feature level still needs it.
 	f.BoolVar(&o.replacesJobs, "replace-jobs", false, "")
 	f.Lookup("replace-jobs").Hidden = true
@@ -163,6 +166,9 @@ func (o *options) check(name string) error {
 	}
 	if o.flags.Changed("replace-jobs") && !o.replacesJobs {
 		return usage.Errorf("--replace-jobs cannot be false: %s", metadata.AlwaysReplaces)
+	}
+	if err := o.checkWorkflows(); err != nil {
+		return err
 	}
 	for _, flag := range shapesBackoff {
 		if o.backoff == 0 && o.flags.Changed(flag) {
@@ -240,10 +246,13 @@ func (o *options) topicSettings() []setting {
 		s.isHarmless = true
 		all = append(all, s)
 	}
-	return append(all, o.replicaSettings()...)
+	return slices.Concat(all, o.workflowSettings(), o.replicaSettings())
 }
 
 func (o *options) deadLetterSettings() []setting {
+	if o.holdsRuns {
+		return nil
+	}
 	all := []setting{
 		{name: SettingPartitions, value: "1"},
 		{name: metadata.ConfigDeadLetterQueue, value: "true", isRequired: true, isHarmless: true},
@@ -275,6 +284,8 @@ func (o *options) groupSettings(deadLetterTopic string) []setting {
 	}
 	limits = append(limits, o.chosen("lock", configLock, o.lock),
 		o.chosen("timeout", metadata.ConfigShareTimeout, o.timeout))
+	limits = append(limits,
+		setting{name: metadata.ConfigShareWorkflows, value: "true", isRequired: o.holdsRuns})
 	limits = slices.DeleteFunc(limits, func(s setting) bool { return !s.isRequired })
 	return slices.Concat([]setting{
 		{name: metadata.ConfigShareOffsetReset, value: "earliest", isRequired: true},

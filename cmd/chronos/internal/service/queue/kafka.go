@@ -53,6 +53,10 @@ func (a admin) look(
 		return s, err
 	}
 	s.group.exists = exists || len(s.groupTopics) > 0
+	if err := o.checkKind(&s); err != nil || o.holdsRuns {
+		s.deadLetters.exists = true // It has no dead-letter topic, so none is planned.
+		return s, err
+	}
 	s.deadLetterTopic = s.group.values[metadata.ConfigDeadLetterTopic]
 	// A group that exists keeps its automatic topic, and with it its dead jobs.
 	if s.deadLetterTopic == "" || !s.group.exists && !s.group.isSet[metadata.ConfigDeadLetterTopic] {

@@ -1,0 +1,207 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/json"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/run"
+)
+
+// This file has the routes that read the runs of a workflow queue.
+
+// Run is one execution of a workflow.
+type Run struct {
+	ID           string     `json:"id"`
+	Workflow     string     `json:"workflow,omitempty"`
+	Version      int32      `json:"version,omitempty"`
+	State        run.State  `json:"state"`
+	Parent       string     `json:"parent,omitempty"`
+	OpenChildren int32      `json:"open_children,omitempty"`
+	StartedMs    run.UnixMs `json:"started_ms,omitempty"`
+	ChangedMs    run.UnixMs `json:"changed_ms"`
+	DueMs        run.UnixMs `json:"due_ms,omitempty"`
+	ExpiresMs    run.UnixMs `json:"expires_ms,omitempty"`
+	IsCancelled  bool       `json:"cancelled,omitempty"`
+	Reason       string     `json:"reason,omitempty"` // for a stall
+
+	Progress json.RawMessage `json:"progress,omitempty"`
+	Result   json.RawMessage `json:"result,omitempty"` // not in a list
+	// A worker's commits repeat these two.
+	Revision run.Stamp `json:"revision"`
+	Inputs   int32     `json:"inputs"`
+
+	Values []run.Value `json:"values,omitempty"`
+	IsCut  bool        `json:"values_cut,omitempty"`
+}
+
+func runOf(r *run.Run, now run.UnixMs, hasValues bool) Run {
+	h := &r.Head
+	out := Run{
+		ID: h.ID, Workflow: h.Workflow, Version: h.Version, State: h.StateAt(now), Parent: h.Parent,
+		OpenChildren: h.OpenChildren, StartedMs: h.StartedAt, ChangedMs: h.ChangedAt,
+		IsCancelled: h.IsCancelled, Reason: h.Reason, Progress: h.Progress, Revision: h.Revision,
+		Inputs: h.Inputs, IsCut: r.IsCut,
+	}
+	switch {
+	case h.Due == entry.Never:
+	case h.State == run.Open:
+		out.DueMs = h.Due
+	default:
+		out.ExpiresMs = h.Due
+	}
+	for i := range r.Values {
+		if r.Values[i].Kind == run.KindResult {
+			out.Result = r.Values[i].Data
+		}
+	}
+	if hasValues {
+		out.Values = r.Values
+	}
+	return out
+}
+
+// runLookup reads the query of showRun.
+func (q query) runLookup() (l run.Lookup, wait time.Duration, err error) {
+	id, waitText, values := q.param("id", false, &err), q.param("wait", false, &err),
+		q.param("values", false, &err)
+	switch {
+	case err != nil:
+		return l, 0, err
+	case id == nil || len(*id) > run.NameBytesMax:
+		return l, 0, invalidf("id is required, and has at most %d bytes", run.NameBytesMax)
+	case values != nil && *values != "true" && *values != "false":
+		return l, 0, invalidf("values is %.40q; want true or false", *values)
+	case waitText != nil:
+		if wait, err = timetext.ParseDelay(*waitText); err != nil {
+			return l, 0, invalidf("wait %v", err)
+		}
+	}
+	return run.Lookup{ID: *id, WantsAll: values != nil && *values == "true"}, min(wait, waitMax), nil
+}
+
+func showRun(c *call) (any, error) {
+	l, wait, err := c.query.runLookup()
+	if err != nil {
+		return nil, err
+	}
+	if c.Runs == nil {
+		return nil, errNoRuns
+	}
+	var r *run.Run
+	get := func(ctx context.Context) (err error) {
+		r, err = c.Runs.GetRun(ctx, c.request.PathValue("topic"), l, wait)
+		return err
+	}
+	if wait > 0 && c.Workers != nil {
+		// The server's write timeout began with the request. A test's recorder has no deadlines.
+		deadline := clock.Real().Now().Add(wait + requestTimeout + sendTimeout)
+		_ = http.NewResponseController(c.writer).SetWriteDeadline(deadline)
+		err = c.pullProblem(c.Workers.AsPoll(c.ctx, c.caller.Principal, get))
+	} else {
+		err = get(c.ctx)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case r == nil:
+		return nil, problemf(kindUnknownRun, "the queue has no run %q; it has not started, or has "+
+			"expired", l.ID)
+	}
+	return runOf(r, c.now(), l.WantsAll), nil
+}
+
+// RunList is a page of runs.
+type RunList struct {
+	Runs []Run `json:"runs"`
+	// Next is the cursor of the following page. Even an empty page may have one.
+	Next string `json:"next_cursor,omitempty"`
+}
+
+var runsQuery = []string{"state", "workflow", "version", "parent", "id_prefix", "limit", "cursor"}
+
+const runsPerPage = 100
+
+// runs reads the query of listRuns. A cursor is a partition (4 bytes), and run.Query.From.
+func (q query) runs() (first int32, out run.Query, err error) {
+	text := func(name string) string {
+		if p := q.param(name, false, &err); p != nil {
+			return *p
+		}
+		return ""
+	}
+	number := func(name string, fallback, limit int) int {
+		given := text(name)
+		n, parseErr := strconv.Atoi(given)
+		if given == "" {
+			return fallback
+		} else if err == nil && (parseErr != nil || n < 1 || n > limit) {
+			err = invalidf("%s is %.40q; want 1 to %d", name, given, limit)
+		}
+		return n
+	}
+	out = run.Query{
+		State: run.State(text("state")), Workflow: text("workflow"), Parent: text("parent"),
+		Prefix: text("id_prefix"), Version: int32(number("version", 0, 1<<31-1)),
+		Limit: number("limit", runsPerPage, run.EntriesMax),
+	}
+	cursor, cursorErr := base64.RawURLEncoding.DecodeString(text("cursor"))
+	switch {
+	case err != nil:
+	case out.State != "" && !out.State.IsShown():
+		err = invalidf("state is %.40q; want unstarted, waiting, active, stalled, completed, failed, "+
+			"cancelled or terminated", out.State)
+	case cursorErr != nil || len(cursor) > 0 && (len(cursor) <= 4 || cursor[0] >= 0x80):
+		err = invalidf("the cursor is invalid; send next_cursor as it was received")
+	case len(cursor) > 0:
+		first, out.From = int32(binary.BigEndian.Uint32(cursor)), cursor[4:]
+	}
+	return first, out, err
+}
+
+func listRuns(c *call) (any, error) {
+	first, q, err := c.query.runs()
+	if err != nil {
+		return nil, err
+	}
+	if c.Runs == nil {
+		return nil, errNoRuns
+	}
+	page, err := c.Runs.ListRuns(c.ctx, c.request.PathValue("topic"), first, q)
+	if err != nil {
+		return nil, err
+	}
+	out, now := RunList{Runs: make([]Run, len(page.Heads))}, c.now()
+	for i := range page.Heads {
+		out.Runs[i] = runOf(&run.Run{Head: page.Heads[i]}, now, false)
+	}
+	if !page.IsLast {
+		cursor := binary.BigEndian.AppendUint32(nil, uint32(page.Partition))
+		out.Next = base64.RawURLEncoding.EncodeToString(append(cursor, page.From...))
+	}
+	return out, nil
+}
+
+// RunCounts has the number of a queue's runs by state. Waiting and active runs count as open.
+type RunCounts struct {
+	Counts map[run.State]int64 `json:"counts"`
+}
+
+func countRuns(c *call) (any, error) {
+	if c.Runs == nil {
+		return nil, errNoRuns
+	}
+	counts, err := c.Runs.CountRuns(c.ctx, c.request.PathValue("topic"))
+	out := RunCounts{map[run.State]int64{}}
+	for _, state := range run.States {
+		out.Counts[state] = counts.Of(state)
+	}
+	return out, err
+}

@@ -1,0 +1,123 @@
+package run
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// commit stores all of a worker's commit, or nothing. The revision is the fence: a lock can expire
+// after it was checked, and two workers could otherwise take different branches.
+func (x *decision) commit(d *draft, c *Commit) Result {
+	if d.State != Open || d.Turn == (Stamp{}) || d.Revision != c.Revision {
+		return d.answer(Lost, "has changed since the worker got it")
+	}
+	if err := x.checkCommit(d, c); err != nil {
+		return Result{Outcome: Invalid, Detail: fmt.Sprintf("run %q: %v", d.ID, err)}
+	}
+	x.touch(d)
+	turn := d.Turn
+	d.Revision, d.Version, d.IsDelayed = x.Stamp, cmp.Or(d.Version, c.Version, 1), false
+	for i := range c.Values {
+		x.add(d, Value{Label: c.Values[i].label(), Data: c.Values[i].Data})
+	}
+	if c.Progress != nil {
+		d.Progress = c.Progress
+	}
+	for i := range c.Children {
+		x.startChildren(d, &c.Children[i])
+	}
+	if c.CancelsChildren {
+		x.cancelChildren(d)
+	}
+	if c.End != nil {
+		x.end(d, c.End.State, c.End.Data)
+	} else if c.Suspend != nil {
+		x.suspend(d, c)
+	}
+	r := done
+	if d.State == Open && d.isOverfull() {
+		x.stallIfOverfull(d, d.added[len(d.added)-1].Label)
+		r = d.answer(Full, "is stalled: %s", d.Reason)
+	}
+	r.Revision, r.IsCancelled, r.EndsTurn = d.Revision, d.IsCancelled, d.Turn != turn
+	return r
+}
+
+func (x *decision) checkCommit(d *draft, c *Commit) error {
+	isListed := map[Label]bool{}
+	for _, l := range c.labels() {
+		if _, isStored := x.find(d, l); isStored || isListed[l] {
+			return fmt.Errorf("%s already has that value; give each call a name of its own", l.describe())
+		}
+		isListed[l] = true
+	}
+	if n := int(d.OpenChildren) + c.childCount(); n > OpenChildrenMax {
+		return fmt.Errorf("%s would make %d children open, and the limit is %d; start them in parts",
+			c.Children[0].label().describe(), n, OpenChildrenMax)
+	}
+	for _, t := range c.timers() {
+		if t.AfterMs <= x.MaxDelayMs {
+			continue
+		}
+		if _, isStored := x.find(d, t.label()); !isStored {
+			return fmt.Errorf("%s would wait for %d ms, and chronos.schedule.max.delay.ms is %d",
+				t.label().describe(), t.AfterMs, x.MaxDelayMs)
+		}
+	}
+	return x.checkChildren(d, c)
+}
+
+// checkChildren refuses groups that overlap. A child that has ended may have expired since, but its
+// parent has its result.
+func (x *decision) checkChildren(d *draft, c *Commit) error {
+	if len(c.Children) == 0 {
+		return nil
+	}
+	prefix, isListed := childPrefix(&d.Head, x.Partition), map[Label]bool{}
+	for _, group := range c.Children {
+		for i := range int32(len(group.Data)) {
+			l := Label{Kind: KindChild, Call: CallMap, Name: group.Name, Index: group.Index + i}
+			_, hasEnded := x.find(d, l)
+			if hasEnded || isListed[l] || x.load(childID(prefix, d.ID, l.Name, l.Index)).exists() {
+				return fmt.Errorf("%s has already started its child %d", l.describe(), l.Index)
+			}
+			isListed[l] = true
+		}
+	}
+	return nil
+}
+
+func (x *decision) startChildren(d *draft, group *Children) {
+	x.add(d, Value{Label: group.label(), Data: strconv.AppendInt(nil, int64(len(group.Data)), 10)})
+	prefix := childPrefix(&d.Head, x.Partition)
+	for i, data := range group.Data {
+		index := group.Index + int32(i)
+		child := x.load(childID(prefix, d.ID, group.Name, index))
+		child.Parent, child.Call, child.Index = d.ID, group.Name, index
+		x.begin(child, group.Workflow, data, x.Now)
+		d.OpenChildren++
+	}
+}
+
+// suspend stores each deadline once, so that no replay moves it.
+func (x *decision) suspend(d *draft, c *Commit) {
+	due := entry.Never
+	for _, t := range c.Suspend.Timers {
+		deadline := int64(x.Now) + t.AfterMs
+		if v, isStored := x.find(d, t.label()); isStored {
+			var err error
+			deadline, err = strconv.ParseInt(string(v.Data), 10, 64)
+			x.err = cmp.Or(x.err, err)
+		} else {
+			x.add(d, Value{Label: t.label(), Data: strconv.AppendInt(nil, deadline, 10)})
+		}
+		due = min(due, UnixMs(deadline))
+	}
+	if d.Inputs != c.Inputs { // The worker has not seen them all.
+		due = x.Now
+	}
+	x.setTurn(d, due)
+}

@@ -1,0 +1,195 @@
+package run
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+func readHead(facts Facts, id string) (Head, error) {
+	value, ok, err := facts.Fact(HeadKey(id))
+	if !ok {
+		return Head{ID: id}, err
+	}
+	h, err := decodeHead(id, value)
+	if err != nil {
+		return Head{ID: id}, fmt.Errorf("run %q: %w", id, err)
+	}
+	return h, nil
+}
+
+func readValue(facts Facts, id, key string) (v Value, ok bool, _ error) {
+	value, ok, err := facts.Fact(key)
+	if !ok {
+		return v, false, err
+	}
+	v, err = decodeValue(key[len(valuesKey(id)):], value)
+	if err != nil {
+		return v, false, fmt.Errorf("a value of run %q: %w", id, err)
+	}
+	return v, true, nil
+}
+
+// Count returns the number of runs in each state.
+func Count(facts Facts) (Counts, error) {
+	value, ok, err := facts.Fact(spaceCounts)
+	if !ok {
+		return Counts{}, err
+	}
+	return decodeCounts(value)
+}
+
+// Lookup names a run, and the values to read of it.
+type Lookup struct {
+	ID string `json:"id"`
+	// WantsAll asks for all values, and not only for the result.
+	WantsAll bool `json:"all,omitempty"`
+	// Turn, if set, makes a run count as absent unless that is its turn.
+	Turn *Stamp `json:"turn,omitempty"`
+}
+
+// Load returns a run, or nil if there is none. The facts may change meanwhile, because the values
+// that a head counts never do.
+func Load(facts Facts, l Lookup, now UnixMs) (*Run, error) {
+	h, err := readHead(facts, l.ID)
+	if !h.exists() || h.isExpired(now) || l.Turn != nil && (h.State != Open || h.Turn != *l.Turn) {
+		return nil, err
+	}
+	r := &Run{Head: h}
+	keys, err := r.keysFor(facts, l)
+	for i, bytes := 0, int64(0); i < len(keys) && err == nil; i++ {
+		var v Value
+		var ok bool
+		v, ok, err = readValue(facts, l.ID, keys[i])
+		if ok && v.Sequence < h.Count {
+			r.Values, bytes = append(r.Values, v), bytes+v.size()
+		}
+		if bytes > 2*BytesMax {
+			r.IsCut = true
+			break
+		}
+	}
+	if err != nil || len(keys) == 0 {
+		return r, err
+	}
+	slices.SortFunc(r.Values, func(a, b Value) int { return cmp.Compare(a.Sequence, b.Sequence) })
+	if again, err := readHead(facts, l.ID); again.Birth != h.Birth { // It was forgotten meanwhile.
+		return nil, err
+	}
+	return r, nil
+}
+
+func (r *Run) keysFor(facts Facts, l Lookup) (keys []string, _ error) {
+	switch h := &r.Head; {
+	case !l.WantsAll && !h.State.HasEnded():
+		return nil, nil
+	case !l.WantsAll:
+		return []string{valueKey(l.ID, Label{Kind: KindResult})}, nil
+	case h.Count == 1 && h.State == Open: // The first turn needs no scan.
+		return []string{valueKey(l.ID, Label{Kind: KindData})}, nil
+	}
+	prefix := valuesKey(l.ID)
+	err := facts.FactKeys(prefix, endOf(prefix), func(key string) bool {
+		keys, r.IsCut = append(keys, key), len(keys) == 2*ValuesMax
+		return !r.IsCut
+	})
+	return keys, err
+}
+
+// Query selects runs. An empty field selects all.
+type Query struct {
+	State    State  `json:"state,omitempty"` // one that IsShown
+	Workflow string `json:"workflow,omitempty"`
+	Version  int32  `json:"version,omitempty"`
+	Parent   string `json:"parent,omitempty"`
+	Prefix   string `json:"prefix,omitempty"` // of the ID
+	// From is the Next of the previous page.
+	From  []byte `json:"from,omitempty"`
+	Limit int    `json:"limit"`
+}
+
+// Page is a part of a list. Next is nil if it is the last. It may have no run although it is not.
+type Page struct {
+	Heads []Head `json:"heads"`
+	Next  []byte `json:"next,omitempty"`
+}
+
+// scannedMax bounds the runs that one page examines.
+const scannedMax = 10_000
+
+// List returns runs in the order of their IDs. A query for a state alone orders them by Due.
+func List(facts Facts, q Query, partition int32, now UnixMs) (page Page, _ error) {
+	from, to, idAt, err := q.keys(facts, partition, now)
+	if err != nil {
+		return page, err
+	}
+	scanned := 0
+	scanErr := facts.FactKeys(max(from, string(q.From)), to, func(key string) bool {
+		if len(page.Heads) >= q.Limit || scanned == scannedMax {
+			page.Next = []byte(key)
+			return false
+		}
+		scanned++
+		var h Head
+		h, err = readHead(facts, key[idAt:])
+		if q.matches(&h, now) {
+			page.Heads = append(page.Heads, h)
+		}
+		return err == nil
+	})
+	return page, cmp.Or(err, scanErr)
+}
+
+// keys returns the range to scan, and the place of the IDs in its keys.
+func (q *Query) keys(facts Facts, partition int32, now UnixMs) (from, to string, at int, _ error) {
+	switch {
+	case q.Parent != "":
+		parent, err := readHead(facts, q.Parent)
+		from = HeadKey(childPrefix(&parent, partition))
+		return from, endOf(from), len(spaceHeads), err
+	case q.State == "" || q.Prefix != "":
+		return HeadKey(q.Prefix), endOf(HeadKey(q.Prefix)), len(spaceHeads), nil
+	case q.State == Active:
+		return dueKey(Open, math.MinInt64, ""), dueKey(Open, now+1, ""), dueKeyBytes, nil
+	case q.State == Waiting:
+		return dueKey(Open, now+1, ""), endOf(dueKey(Open, entry.Never, "")), dueKeyBytes, nil
+	}
+	return dueKey(q.State, now+1, ""), endOf(dueKey(q.State, entry.Never, "")), dueKeyBytes, nil
+}
+
+func (q *Query) matches(h *Head, now UnixMs) bool {
+	return h.exists() && !h.isExpired(now) && strings.HasPrefix(h.ID, q.Prefix) &&
+		cmp.Or(q.State, h.StateAt(now)) == h.StateAt(now) && cmp.Or(q.Parent, h.Parent) == h.Parent &&
+		cmp.Or(q.Workflow, h.Workflow) == h.Workflow && cmp.Or(q.Version, h.Version) == h.Version
+}
+
+// Expired returns up to EntriesMax requests that forget expired runs.
+func Expired(facts Facts, now UnixMs) (all []Request, err error) {
+	for _, s := range States {
+		if s.expires() && err == nil {
+			all, err = appendSweeps(all, facts, s, now+1, math.MinInt64)
+		}
+	}
+	return all, err
+}
+
+// Overdue returns up to EntriesMax requests that give new turns to the runs that were due before a
+// time. They may be sent once no job of those wake-ups is left.
+func Overdue(facts Facts, before UnixMs) ([]Request, error) {
+	return appendSweeps(nil, facts, Open, before, before)
+}
+
+func appendSweeps(all []Request, facts Facts, s State, before, at UnixMs) ([]Request, error) {
+	from, to := dueKey(s, math.MinInt64, ""), dueKey(s, before, "")
+	err := facts.FactKeys(from, to, func(key string) bool {
+		if len(all) < EntriesMax {
+			all = append(all, Request{Op: OpSweep, ID: key[dueKeyBytes:], At: at})
+		}
+		return len(all) < EntriesMax
+	})
+	return all, err
+}
