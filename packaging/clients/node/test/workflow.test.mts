@@ -27,6 +27,7 @@ const effects: string[] = [];
 const mail = (to: string) => void effects.push(`mail ${to}`);
 const suspend = (id: string) => void effects.push(`suspend ${id}`);
 
+// page queues/workflows.md
 const notify = workflow('notify', (run: Run<string>) =>
   run.step('mail', () => mail(run.data), { attempts: 5, backoff: '1m' }),
 );
@@ -40,6 +41,7 @@ const dunning = workflow('dunning', async (run: Run<{ contacts: string[] }>) => 
   await run.step('suspend', () => suspend(run.id));
   return 'suspended';
 });
+// end
 
 test('an unpaid account is suspended', async (t) => {
   const chronos = await startServer();

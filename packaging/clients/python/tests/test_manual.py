@@ -19,7 +19,12 @@ from chronosdb import FinalError, Job, Queue
 from chronosdb.testing import Server
 
 ROOT = Path(__file__).parents[4]
-TESTS = [Path(__file__), ROOT / "packaging/clients/node/test/manual.test.mts"]
+TESTS = [
+    Path(__file__),
+    Path(__file__).with_name("test_workflows.py"),
+    ROOT / "packaging/clients/node/test/manual.test.mts",
+    ROOT / "packaging/clients/node/test/workflow.test.mts",
+]
 SHOWN = re.compile(r"^ *```(?:python|ts|js)\n(.+?)^ *```", re.DOTALL | re.MULTILINE)
 TESTED = re.compile(r"(?:#|//) page (\S+)\n(.+?)^ *(?:#|//) end\n", re.DOTALL | re.MULTILINE)
 PAGES = sorted([*ROOT.glob("docs/schedules/*.md"), *ROOT.glob("docs/queues/*.md")])

@@ -61,6 +61,7 @@ def fail(*errors: Exception) -> str:
     return "ok"
 
 
+# page queues/workflows.md
 @workflow("notify")
 def notify(run: Run) -> None:
     run.step("mail", lambda: mail(run.data), attempts=5, backoff="1m")
@@ -84,10 +85,11 @@ def test_a_late_payment(chronos: Server) -> None:
     billing.declare()  # A worker calls billing.work().
     billing.add(dunning, {"contacts": ["ann", "bob"]}, id="invoice-7")
     chronos.advance("18d", drain=billing)  # drains at each due time
-    assert billing.get("invoice-7").progress == "reminding"  # type: ignore[union-attr]
+    assert (run := billing.get("invoice-7")) and run.progress == "reminding"
     billing.signal("invoice-7", "paid", {"cents": 900})
     billing.drain()
     assert billing.result("invoice-7", timeout="5s") == "paid late"
+    # end
     assert sorted(calls) == ["ann", "bob"]
 
 
