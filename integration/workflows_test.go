@@ -336,6 +336,24 @@ func TestWorkflowQueue(t *testing.T) {
 	t.Run("Kafka", func(t *testing.T) { newFlowQueue(t, "kafka", s).testKafka(s.Addr()) })
 	t.Run("refusals", func(t *testing.T) { newFlowQueue(t, "refusals", s).testRefusals(s.Addr()) })
 	t.Run("stall", func(t *testing.T) { newFlowQueue(t, "stall", s).testStall() })
+	t.Run("another's group", func(t *testing.T) { testGroupKeepsItsJobs(t, s) })
+}
+
+// The creator of a topic needs no permission on the group of that name.
+func testGroupKeepsItsJobs(t *testing.T, s *harness.Server) {
+	q := &flowQueue{t: t, name: "mailers", addrs: []string{s.HTTPAddr()}}
+	q.must("POST /queues", map[string]any{"name": "mails", "group": q.name}, nil)
+	q.must("POST /queues/mails/records", map[string]any{"value": "x"}, nil)
+	configs := map[string]*string{"chronos.workflow.enable": new("true")}
+	if _, err := kadm.NewClient(newClient(t, s.Addr())).CreateTopic(testContext(t), 1, 1, configs, q.name); err != nil {
+		t.Fatal(err)
+	}
+	var got httpapi.Received
+	q.must("POST /shares/{}/receive", map[string]any{"wait": "30s"}, &got)
+	if len(got.Jobs) != 1 {
+		t.Errorf("got the jobs %+v, want one", got.Jobs)
+	}
+	q.refuses("POST /queues", map[string]any{"name": q.name, "workflows": true}, 409)
 }
 
 // record returns a request for a partition that is not the run's home.
@@ -402,6 +420,9 @@ func (q *flowQueue) testRefusals(addr string) {
 	q.refuses("GET /queues/{}/run?id=refused", nil, 404)
 	q.refuses("POST /topics/{}/records", map[string]any{"value": 1}, 400)
 	q.refuses("POST /shares/{}/receive", map[string]any{}, 409)
+	q.refuses("POST /queues/{}/runs", json.RawMessage(
+		`{"requests":[{"op":"delete","id":"a"},{"op":"start","id":"a","workflow":"echo"}]}`), 400)
+	q.refuses("POST /queues", map[string]any{"name": "jobs", "group": q.name}, 409)
 
 	admin := kadm.NewClient(cl)
 	grown, err := admin.CreatePartitions(ctx, 1, q.name)

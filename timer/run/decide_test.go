@@ -506,3 +506,37 @@ func TestRandomHistoriesKeepTheInvariants(t *testing.T) {
 		})
 	}
 }
+
+// Kafka's signals can fill a run far beyond its limits, and no batch may grow with them.
+func TestLargeRunIsForgottenInParts(t *testing.T) {
+	h := newHome(t)
+	flood := []Request{start("a")}
+	for i := range 2 * workMax {
+		r := signal("a", strconv.Itoa(i))
+		r.Source = &Source{Position: Stamp{Offset: h.Stamp.Offset + 1}}
+		h.Stamp.Offset++
+		flood = append(flood, r)
+	}
+	h.do(append(flood, op(OpTerminate, "a"))...)
+	left, decisions := []Request{op(OpDelete, "a"), start("a")}, 0
+	for ; len(left) > 0 && decisions < 10; decisions++ {
+		results, c, err := Decide(h, left, h.Context)
+		h.must(err)
+		equal(h, "the batch is too large", len(c.Forget) > workMax+2, false)
+		for _, key := range c.Forget {
+			delete(h.facts, key)
+		}
+		for _, f := range c.Keep {
+			h.facts[f.Key] = f.Value
+		}
+		for _, r := range results {
+			equal(h, "outcome", r.Outcome, Done)
+		}
+		left = left[len(results):]
+		r, err := Load(h, Lookup{ID: "a"}, h.Now)
+		h.must(err)
+		equal(h, "the run is visible", r != nil, len(left) == 0)
+	}
+	equal(h, "decisions", decisions, 3)
+	equal(h, "the signals of the new run", h.values("a", KindSignal), "")
+}

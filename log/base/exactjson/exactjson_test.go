@@ -72,3 +72,14 @@ func TestTagsNameTheKeys(t *testing.T) {
 		t.Errorf("%s decodes to %+v: %v", text, out, err)
 	}
 }
+
+func TestUnescapedKeepsTheSizeOfRawJSON(t *testing.T) {
+	const raw = "\"<a&b>\u2028\""
+	text, err := MarshalUnescaped(struct {
+		Raw  json.RawMessage
+		Text string
+	}{json.RawMessage(raw), "\xff"})
+	if want := `{"Raw":` + raw + `,"Text":"\udcff"}`; err != nil || string(text) != want {
+		t.Errorf("got %s, %v; want %s", text, err, want)
+	}
+}
