@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -174,7 +175,7 @@ var (
 	templateLabel = regexp.MustCompile(`(?:\$labels\.|\{\{)(\w+)`)
 	promOperators = []string{"and", "or", "unless", "offset"}
 	// freeLabels have values that users choose.
-	freeLabels = []string{"subject", "job", "instance", "topic", "group", "consumergroup", "backups"}
+	freeLabels = []string{"subject", "job", "instance", "topic", "group", "queue", "consumergroup", "backups"}
 )
 
 // exportedSeries has the values of each label of each metric.
@@ -269,6 +270,14 @@ func TestMonitoringUsesExportedMetrics(t *testing.T) {
 	backUpTo(t, brokers[0], location)
 	exported.add(startStandby(t, location, t.TempDir()).awaitHealth(http.StatusOK, "OK"))
 	d := newShareOperator(t, brokers)
+	d.must("queue", "create", "flows", "--workflows", "--partitions", "1")
+	start := strings.NewReader(`{"requests":[{"op":"start","workflow":"w"}]}`)
+	started, err := http.Post("http://"+brokers[0].HTTPAddr()+"/v1/queues/flows/runs", "application/json", start)
+	if err != nil || started.StatusCode != http.StatusOK {
+		t.Fatalf("start a run: %v, %v", started, err)
+	}
+	_ = started.Body.Close()
+	d.patience = time.Minute // The runs are counted only every 10 seconds.
 	waits := map[string]*string{"chronos.schedule.input.routes": new("route")}
 	if _, err := kadm.NewClient(d.client).CreateTopic(testContext(t), 1, -1, waits, "relayed"); err != nil {
 		t.Fatal(err)

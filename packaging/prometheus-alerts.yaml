@@ -57,7 +57,7 @@ groups:
 
       - alert: ChronosDBConditionWarning
         expr: |
-          chronos_condition{condition!~"input_wait|partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|slow_disks|broker_links|racks|share_dropped_jobs|share_workers|share_repeated_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
+          chronos_condition{condition!~"input_wait|partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|slow_disks|broker_links|racks|share_dropped_jobs|share_workers|share_repeated_jobs|stalled_runs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
           or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|remote_cleanup|disk_cleanup|slow_disks|broker_links"}) == 1
         for: 15m
         labels: {severity: warning}
@@ -338,6 +338,15 @@ groups:
           remedy: >-
             Read the failures with "chronos queue jobs", fix their cause, and run
             "chronos queue redrive".
+
+      - alert: ChronosDBRunsStalled
+        expr: sum by (job, queue) (chronos_runs{state="stalled"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Runs of the workflow queue {{ $labels.queue }} of {{ $labels.job }} have stalled.
+          remedy: >-
+            Find the causes with "chronos run list {{ $labels.queue }} --state stalled", fix them,
+            and run "chronos run retry {{ $labels.queue }} --stalled".
 
       - alert: ChronosDBQueueLagUnknown
         expr: max by (job, group) (chronos_share_unknown_lag_partitions) > 0

@@ -572,6 +572,26 @@ tests:
       - {expr: *firing, eval_time: 22m, exp_samples: []}
       - {expr: *firing, eval_time: 30m, exp_samples: []}
 
+  - name: ChronosDBRunsStalled fires once
+    interval: 1m
+    input_series:
+      - {series: 'chronos_runs{job="c", instance="1", queue="q", state="stalled"}', values: 2x20}
+      - {series: 'chronos_runs{job="c", instance="2", queue="q", state="stalled"}', values: 1x20}
+      - {series: 'chronos_condition{job="c", instance="1", condition="stalled_runs"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBRunsStalled", severity="warning", job="c", queue="q"}'}
+
+  - name: ChronosDBRunsStalled is quiet for failed runs
+    interval: 1m
+    input_series:
+      - {series: 'chronos_runs{job="c", instance="1", queue="q", state="stalled"}', values: 0x5}
+      - {series: 'chronos_runs{job="c", instance="1", queue="q", state="failed"}', values: 3x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+
   - name: ChronosDBQueueLagUnknown fires
     interval: 1m
     input_series:

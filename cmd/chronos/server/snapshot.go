@@ -20,6 +20,7 @@ func newExporter(s *Server) *metrics.Exporter {
 			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.shares.EachGroup),
 			Now:     replicas.Clock.Server, ShareStats: s.coordinators.Groups.ShareStats(),
 			Queues: s.shares.Health(), Overdue: backlog.Overdue, Inputs: s.replicas.Inputs(),
+			Runs: s.shares.RunStats(),
 		}
 	}, s.clock, stalls.Stalled)
 	return metrics.New(func() metrics.Snapshot {

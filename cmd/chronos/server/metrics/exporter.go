@@ -33,6 +33,7 @@ type Snapshot struct {
 	Memory       memory.Metrics
 	ShareStats   map[string]groups.ShareStats
 	Queues       queues.Health
+	Runs         map[string]queues.RunStats
 	Overdue      time.Duration           // see timer.Backlog
 	Inputs       map[string]input.Status // by topic
 	Offsets      OffsetStats

@@ -11,7 +11,7 @@ import (
 
 // families lists all metrics except the histograms and the Go runtime and process metrics.
 var families = slices.Concat(chronosFamilies, clusterFamilies, conditionFamilies, shareFamilies,
-	preparationFamilies, userFamilies, sharedFileFamilies, remoteFamilies,
+	runFamilies, preparationFamilies, userFamilies, sharedFileFamilies, remoteFamilies,
 	securityFamilies, certificateFamilies, kafkaFamilies)
 
 // chronosFamilies covers requests, storage, scheduling and the coordinators.

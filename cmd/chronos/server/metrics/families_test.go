@@ -62,6 +62,7 @@ func fullSnapshot() Snapshot {
 	s.Shares.Groups = map[string]dispatch.GroupMetrics{"g": {}}
 	s.Queues = queues.Health{Waiting: map[string]queues.Waiting{"g": {}}, Repeated: map[string]int64{"g": 0}}
 	s.ShareStats = map[string]groups.ShareStats{"g": {}}
+	s.Runs = map[string]queues.RunStats{"q": {}}
 	s.Transactions.Transactions = map[string]int64{"Ongoing": 1}
 	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}, {offline: true}}}},
 		groupsOf(groupWith("g", 1, at("t", 0, 2), at("t", 1, 2)),
