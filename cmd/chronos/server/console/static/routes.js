@@ -14,6 +14,8 @@ import { pendingRecordPage } from './pages/pending_record.js';
 import { queuePage } from './pages/queue.js';
 import { queuesPage } from './pages/queues.js';
 import { recordPage } from './pages/records.js';
+import { runPage } from './pages/run.js';
+import { runsPage } from './pages/runs.js';
 import { schedulePage } from './pages/schedule.js';
 import { timelinePage } from './pages/timeline.js';
 import { topicPage } from './pages/topic.js';
@@ -32,6 +34,8 @@ const routes = {
   history: historyPage,
   queues: queuesPage,
   'queues/*': queuePage,
+  'queues/*/runs': runsPage,
+  'queues/*/runs/*': runPage,
   'queues/*/*/*/*': jobPage,
   topics: topicsPage,
   'topics/*': topicPage,

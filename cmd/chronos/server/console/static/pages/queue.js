@@ -21,6 +21,7 @@ import {
   storageButton,
 } from './queue_settings.js';
 import { brakeBadge, queueBadge } from './queues.js';
+import { runsCard } from './runs.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {import('../lib/text.js').Data} Data */
@@ -219,9 +220,11 @@ async function settingsCard(group, share, visit) {
 /**
  * @param {Data} group
  * @param {Schemas['Share']} share
+ * @param {boolean} hasRuns
  */
-function storageCard(group, share) {
+function storageCard(group, share, hasRuns) {
   const { partitions, dead_letter_topic: dead, dead_letter_topic_hidden: hidden } = share;
+  const none = hasRuns ? 'None, because a run stalls instead' : 'None, so dead jobs are dropped';
   return ui.card(
     'Storage',
     !!dead && storageButton(group),
@@ -229,7 +232,7 @@ function storageCard(group, share) {
       Partitions: count(partitions.length),
       'Dead letters': dead
         ? ui.link(href(['topics', dead]), dead)
-        : ui.muted(hidden ? 'Hidden by your ACLs' : 'None, so dead jobs are dropped'),
+        : ui.muted(hidden ? 'Hidden by your ACLs' : none),
     }),
   );
 }
@@ -283,7 +286,8 @@ function topicsOf({ partitions }) {
 /** @type {import('../lib/page.js').Page} */
 export async function queuePage({ params: [group = ''], query, visit }) {
   const share = await get('/v1/shares/{group}', { group, details: true });
-  const [jobs, oldest, settings] = await Promise.all([
+  const [runs, jobs, oldest, settings] = await Promise.all([
+    runsCard(group, share, visit),
     jobsCard(group, share, query),
     oldestJob(group),
     settingsCard(group, share, visit),
@@ -300,11 +304,12 @@ export async function queuePage({ params: [group = ''], query, visit }) {
     body: [
       ui.partial(share),
       warnings(share),
+      runs,
       jobs,
       headlines(share, oldestFigure(group, share, oldest)),
       share.history && charts(share.history),
       ui.columns(
-        h('div', { class: 'stack' }, retryCard(group, share), storageCard(group, share)),
+        h('div', { class: 'stack' }, retryCard(group, share), storageCard(group, share, !!runs)),
         settings,
       ),
       workersCard(share),

@@ -1,0 +1,192 @@
+// The calls and the signals of a run, which are derived from its stored values.
+
+import { h } from '../lib/dom.js';
+import { count, duration, sum } from '../lib/numbers.js';
+import { reasonEnds } from '../lib/reason.js';
+import { userText } from '../lib/text.js';
+import { now, relative, time } from '../lib/time.js';
+import * as ui from '../lib/widgets.js';
+
+/** @typedef {import('../lib/api.js').Schemas['Run']} Run */
+/** @typedef {NonNullable<Run['values']>[number]} Value */
+/** @typedef {{call: string, name: string, values: Value[]}} Call */
+/** @typedef {[label: string, tone: ui.Tone, detail?: import('../lib/dom.js').Child]} Status */
+
+/** The page shows the last calls and signals, and the last failures of each call. */
+const rowsMax = 200;
+const failuresMax = 5;
+const dataCharactersMax = 200;
+
+/** @param {unknown} value */
+export const isRounded = (value) => Number.isInteger(value) && !Number.isSafeInteger(value);
+
+/**
+ * Shows JSON on one line.
+ * @param {unknown} data
+ * @param {number} max
+ * @returns {import('../lib/dom.js').Child}
+ */
+export function jsonText(data, max = dataCharactersMax) {
+  let hasRounded = false;
+  const text = JSON.stringify(data ?? null, (_, value) => {
+    hasRounded ||= isRounded(value);
+    return value;
+  });
+  return [
+    h('code', {}, userText(text, max)),
+    hasRounded && ui.muted(' Large numbers are rounded.'),
+  ];
+}
+
+/** @param {Run} run */
+export const hasEnded = ({ state }) =>
+  ['completed', 'failed', 'cancelled', 'terminated'].includes(state);
+
+/**
+ * Workers write the data, so it may have any form.
+ * @param {Value | undefined} value
+ * @returns {Record<string, unknown>}
+ */
+const fieldsOf = (value) => (typeof value?.data === 'object' ? { ...value.data } : {});
+
+/**
+ * @param {{values?: Value[]}} owner
+ * @param {string} kind
+ */
+export const ofKind = ({ values = [] }, kind) => values.filter((value) => value.kind === kind);
+
+/** @param {unknown} error */
+const errorText = (error) => (typeof error === 'string' ? reasonEnds(error) : jsonText(error));
+
+/** @param {unknown[]} rows */
+const cutNote = ({ length }) => length > rowsMax && ui.muted(`last ${rowsMax} of ${count(length)}`);
+
+/**
+ * Returns the calls in the order of their first values.
+ * @param {Run} run
+ */
+function callsOf({ values = [] }) {
+  /** @type {Map<string, Call>} */
+  const calls = new Map();
+  for (const value of values) {
+    const { call, name = '' } = value;
+    if (!call) continue;
+    const found = calls.get(`${call} ${name}`) ?? { call, name, values: [] };
+    found.values.push(value);
+    calls.set(`${call} ${name}`, found);
+  }
+  return [...calls.values()];
+}
+
+/** @param {Call} call */
+function childrenText(call) {
+  const started = sum(ofKind(call, 'children').map(({ data }) => Number(data)));
+  const ended = ofKind(call, 'child');
+  const completed = ended.filter(({ state }) => state === 'completed').length;
+  return `Children: ${count(started)}. Ended: ${count(ended.length)}. Completed: ${count(completed)}.`;
+}
+
+/**
+ * @param {Run} run
+ * @param {Call} call
+ * @returns {Status}
+ */
+function statusOf(run, call) {
+  const [outcome] = ofKind(call, 'outcome');
+  const children = call.call === 'map' && childrenText(call);
+  if (!outcome) {
+    if (hasEnded(run)) return ['Unfinished', 'plain', children];
+    const due = ofKind(call, 'deadline').at(-1)?.data;
+    const when = typeof due === 'number' && relative(due);
+    if (call.call === 'step') return ['Retrying', 'warn', when && `Next attempt: ${when}`];
+    return ['Waiting', 'info', children || (when && `Deadline: ${when}`)];
+  }
+  const fields = fieldsOf(outcome);
+  if (fields['cancelled']) return ['Cancelled', 'warn', children];
+  if ('error' in fields) return ['Failed', 'bad', errorText(fields['error'])];
+  if (call.call === 'wait') {
+    if (!('signal' in fields)) return ['Timed out', 'warn'];
+    const signal = run.values?.find(({ sequence }) => sequence === fields['signal']);
+    return ['Signalled', 'good', userText(signal?.name)];
+  }
+  if (ofKind(call, 'child').some(({ state }) => state !== 'completed')) {
+    return ['Failed', 'bad', children];
+  }
+  return ['Done', 'good', children || ('value' in fields && jsonText(fields['value']))];
+}
+
+/** @param {Call} call */
+function attemptsOf(call) {
+  if (call.call !== 'step') return ui.muted('–');
+  const last = ofKind(call, 'outcome').filter((one) => !fieldsOf(one)['cancelled']);
+  const failed = ofKind(call, 'failure').filter((one) => !('deferred' in fieldsOf(one)));
+  return count(failed.length + last.length);
+}
+
+/** @param {Value} failure */
+function failureLine(failure) {
+  const fields = fieldsOf(failure);
+  const text = 'deferred' in fields ? 'Deferred' : errorText(fields['error']);
+  return h('div', {}, ui.muted(`${relative(failure.at_ms)}: `), text);
+}
+
+/** @param {Run} run */
+export function callsCard(run) {
+  const calls = callsOf(run);
+  const start = run.started_ms ?? run.changed_ms;
+  const end = hasEnded(run) ? (ofKind(run, 'result')[0]?.at_ms ?? run.changed_ms) : now();
+  const percent = (/** @type {number} */ ms) =>
+    Math.min(100, Math.max(0, (100 * (ms - start)) / Math.max(1, end - start))).toFixed(1);
+  const rows = calls.slice(-rowsMax).map((call) => ({
+    ...call,
+    status: statusOf(run, call),
+    from: call.values[0]?.at_ms ?? start,
+    to: ofKind(call, 'outcome')[0]?.at_ms ?? end,
+  }));
+  /** @param {(typeof rows)[number]} row */
+  const span = ({ from, to, status: [, tone] }) => {
+    const style = `--from: ${percent(from)}%; --to: ${percent(to)}%`;
+    return [
+      h('span', { class: `bar span ${tone}` }, h('span', { style })),
+      ui.muted(
+        `at ${duration(Math.max(0, from - start))}`,
+        to > from && `, for ${duration(to - from)}`,
+      ),
+    ];
+  };
+  /** @param {(typeof rows)[number]} row */
+  const details = (row) => [
+    ofKind(row, 'failure').slice(-failuresMax).map(failureLine),
+    h('div', {}, row.status[2]),
+  ];
+  const list = ui.table(rows, ({ call, name }) => `${call} ${name}`, [
+    ['Call', ({ call, name }) => ui.stacked(userText(name, 60), call)],
+    ['Outcome', ({ status: [label, tone] }) => ui.badge(label, tone)],
+    ['Attempts', attemptsOf, 'number'],
+    ['Time since the start', span, 'wide'],
+    ['Details', details, 'wide'],
+  ]);
+  const note =
+    'A step appears when its first attempt has ended, and a wait without a timeout when it is over.';
+  return ui.card(
+    'Calls',
+    cutNote(calls),
+    calls.length > 0 ? [list, ui.padded(ui.muted(note))] : ui.message('No call is stored.', note),
+  );
+}
+
+/** @param {Run} run */
+export function signalsCard(run) {
+  const signals = ofKind(run, 'signal');
+  const waits = ofKind(run, 'outcome').filter(({ call }) => call === 'wait');
+  const consumers = new Map(waits.map((wait) => [fieldsOf(wait)['signal'], wait.name]));
+  const consumer = (/** @type {Value} */ { sequence }) =>
+    consumers.has(sequence) ? userText(consumers.get(sequence), 60) : ui.badge('Not consumed');
+  const list = ui.table(signals.slice(-rowsMax), (signal) => signal.sequence, [
+    ['Signal', (signal) => userText(signal.name, 60)],
+    ['Received', (signal) => time(signal.at_ms)],
+    ['Consumed by', consumer],
+    ['Data', (signal) => jsonText(signal.data), 'wide'],
+  ]);
+  return signals.length > 0 && ui.card('Signals', cutNote(signals), list);
+}
