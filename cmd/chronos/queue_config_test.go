@@ -54,7 +54,9 @@ func TestQueueConfigHasTheFlagsOfCreate(t *testing.T) {
 	settings := pflag.NewFlagSet("", pflag.ContinueOnError)
 	queue.New(settings)
 	settings.VisitAll(func(f *pflag.Flag) {
-		if _, ok := queueSettings[f.Name]; !ok && f.Name != "group" && f.Name != "dry-run" {
+		// TestWorkflowQueueCommands has the last two, which need another kind of queue.
+		others := []string{"group", "dry-run", "workflows", "retention"}
+		if _, ok := queueSettings[f.Name]; !ok && !slices.Contains(others, f.Name) {
 			t.Errorf("add %s to queueSettings", f.Name)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/apply"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
+	runs "github.com/chronosdb/chronosdb/cmd/chronos/command/run"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -53,7 +54,7 @@ func (s queueSession) expect(lines ...string) {
 	s.T.Helper()
 	roots := map[string]func(clock.Clock) *cobra.Command{
 		"queue": queue.New, "topic": commands.NewTopic, "share": queue.NewShare, "group": commands.NewGroup,
-		"schedule": schedule.New, "apply": apply.New,
+		"schedule": schedule.New, "apply": apply.New, "run": runs.New,
 	}
 	for _, line := range lines {
 		words := strings.Fields(strings.TrimPrefix(line, "!"))

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/healthcheck"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
+	runs "github.com/chronosdb/chronosdb/cmd/chronos/command/run"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/security"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
@@ -59,7 +60,7 @@ func newRoot() *cobra.Command {
 	topic := commands.NewTopic(c)
 	topic.AddCommand(backup.NewTopicRestore(c))
 	group("Topics and consumers", topic, commands.NewGroup(c), commands.NewTxn(c), newRelay(c))
-	group("Job queues", queue.New(c), queue.NewShare(c), newOutbox(c))
+	group("Job queues", queue.New(c), queue.NewShare(c), runs.New(c), newOutbox(c))
 	group("Operations", apply.New(c), cluster.New(c), backup.New(c), backup.NewRestore(c),
 		commands.NewClock(c))
 	group("Diagnostics", doctor.New(c), healthcheck.New(), logtool.New(), bench.New(c))

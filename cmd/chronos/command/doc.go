@@ -7,6 +7,7 @@
 //
 // The commands build on the packages service (the rules that they share with the HTTP API), remote
 // (requests), output (printing), stream (ordering and formatting of records), flagvalue, usage and
-// defaults. The commands for scheduled records, job queues and clusters are in the subpackages
-// schedule, queue and cluster. From the server, they use only the definitions of its HTTP API.
+// defaults. The commands for scheduled records, job queues, workflows and clusters are in the
+// subpackages schedule, queue, run and cluster. From the server, they use only the definitions of
+// its HTTP API.
 package command

@@ -85,7 +85,8 @@ func (s *Transcript) Run(root *cobra.Command, line ...string) error {
 		slices.Contains(usage.CommandNames(root), line[0]) {
 		args = append([]string{line[0], "--http", s.Addr}, line[1:]...)
 	}
-	if len(line) > 0 && root.Name() == "queue" && slices.Contains(usage.CommandNames(root), line[0]) {
+	isQueue := root.Name() == "queue" || root.Name() == "run"
+	if len(line) > 0 && isQueue && slices.Contains(usage.CommandNames(root), line[0]) {
 		args = append([]string{line[0], "--bootstrap", s.Addr}, line[1:]...)
 	} else if root.Name() == "queue" {
 		args = append(slices.Clone(line), "--bootstrap", s.Addr)

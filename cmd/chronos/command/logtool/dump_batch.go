@@ -161,6 +161,9 @@ func (d *dumper) staged(r staging.Record) error {
 		kv("codec", dec.Codec.String()), kv("flags", dec.Flags.String()),
 	}
 	fields = append(fields, d.scheduleOptions(dec)...)
+	if dec.Action == staging.ActionKeep || dec.Action == staging.ActionForget {
+		return d.facts(&r, fields)
+	}
 	if d.o.records {
 		fields = append(fields, d.content(r.Record, r.Record.Headers.Count-1)...)
 	}

@@ -24,6 +24,9 @@ const createHelp = `Create a job queue that loses no job. It has three parts:
                          failed job after a backoff with jitter.
   the topic dlq.NAME     It keeps the jobs that were rejected or failed their final attempt.
 
+With --workflows, the queue holds the runs of workflows, which chronos run manages. It needs a new
+topic, and has no dead-letter topic.
+
 With --group, the ACLs may give you or the group's workers dlq.GROUP, but not dlq.NAME, because the
 topic is another team's. A new dead-letter topic is then called dlq.GROUP.
 
@@ -52,7 +55,8 @@ func (s *shareCommand) newCreate() *cobra.Command {
 		Long:  createHelp,
 		Example: "  chronos queue create mails\n" +
 			"  chronos queue create mails --attempts 4 --backoff 10s --dry-run\n" +
-			"  chronos queue create payments --ordered --rate 100/s --concurrency 10",
+			"  chronos queue create payments --ordered --rate 100/s --concurrency 10\n" +
+			"  chronos queue create billing --workflows --retention 30d",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return usage.Errorf("%s requires exactly one NAME", cmd.CommandPath())

@@ -35,19 +35,35 @@ func (r report) print() error {
 	}
 	var text strings.Builder
 	for _, p := range r.plan.Parts() {
-		r.writePart(&text, p)
+		if p != &r.plan.DeadLetters || !r.holdsRuns() {
+			r.writePart(&text, p)
+		}
 	}
-	fmt.Fprintf(&text, "\n%s\n%s\n\n", r.retries(), r.deadLetters())
-	if r.plan.DryRun {
-		fmt.Fprintln(&text, commonflag.NothingChanged)
+	if r.holdsRuns() {
+		fmt.Fprintf(&text, "\nBy default, a failing step gets %s\n%s\n\n", r.retries(), stallText)
 	} else {
-		topic, name := r.plan.Topic.Name, r.queueArguments()
+		fmt.Fprintf(&text, "\nA failing job gets %s\n%s\n\n", r.retries(), r.deadLetters())
+	}
+	switch topic, name := r.plan.Topic.Name, r.queueArguments(); {
+	case r.plan.DryRun:
+		fmt.Fprintln(&text, commonflag.NothingChanged)
+	case r.holdsRuns():
+		fmt.Fprintln(&text, "Start a worker with a client library, and try it:")
+		fmt.Fprintf(&text, "  chronos run start %s your-workflow --id first%s\n", topic, r.address)
+		fmt.Fprintf(&text, "  chronos run show %s first%s\n", topic, r.address)
+	default:
 		fmt.Fprintf(&text, "Try it:\n  echo hello | chronos produce %s%s\n", topic, r.address)
 		fmt.Fprintf(&text, "  chronos queue jobs %s%s\n", name, r.address)
 		fmt.Fprintf(&text, "  chronos queue work %s%s -- ./your-program\n", name, r.address)
 	}
 	_, err := io.WriteString(r.Out, text.String())
 	return err
+}
+
+const stallText = "A run that fails as often outside its steps stalls until chronos run retry."
+
+func (r report) holdsRuns() bool {
+	return strings.EqualFold(r.plan.Topic.Settings[metadata.ConfigWorkflowEnable], "true")
 }
 
 // queueArguments returns the words with which a command names the queue.
@@ -75,7 +91,8 @@ func (r report) writePart(w io.Writer, p *queue.Part) {
 	}
 	fmt.Fprintln(w)
 	for _, name := range slices.Sorted(maps.Keys(p.Settings)) {
-		if name != settingPartitions && name != settingReplicas {
+		isUnused := name == metadata.ConfigDeadLetterTopic && r.holdsRuns()
+		if name != settingPartitions && name != settingReplicas && !isUnused {
 			fmt.Fprintf(w, "  %s=%s%s\n", name, output.Graphic(p.Settings[name]), remark(p, name))
 		}
 	}
@@ -107,8 +124,7 @@ func (r report) retries() string {
 	for retry := 0.0; first > 0 && retry < config(queue.ConfigAttempts, "")-1; retry++ {
 		totalMs += max(first, min(first*math.Pow(factor, retry), longest))
 	}
-	text := "A failing job gets " +
-		output.CountOf(r.plan.Group.Settings[queue.ConfigAttempts], "attempt")
+	text := output.CountOf(r.plan.Group.Settings[queue.ConfigAttempts], "attempt")
 	if totalMs == 0 {
 		return text + ", without a wait between them."
 	}

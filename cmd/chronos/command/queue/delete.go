@@ -27,7 +27,7 @@ import (
 )
 
 const queueDeleteHelp = `Delete a queue with all its jobs: the topic, the dead-letter topic, and the
-share group with its configs. Stop the workers first.
+share group with its configs. A workflow queue loses all its runs. Stop the workers first.
 
 The command keeps a topic that another group reads or writes its dead letters to, and says so. It
 also keeps a share group that reads other topics, with its dead-letter topic. It cannot see
@@ -150,6 +150,7 @@ type deleter struct{ command.Admin }
 // groupUse says which topics a group uses.
 type groupUse struct {
 	isShare         bool
+	runsWorkflows   bool
 	members         int
 	reads           []string
 	deadLetterTopic string
@@ -206,6 +207,9 @@ func (c deleter) planQueueDeletion(
 		if exists, err := c.planTopicDeletion(ctx, &part, uses); err != nil {
 			return nil, err
 		} else if exists {
+			if own.runsWorkflows && part.Name == name { // Its records are only wake-ups.
+				part.detail = ", with all its runs and their results"
+			}
 			parts = append(parts, part)
 		}
 	}
@@ -310,6 +314,7 @@ func (c deleter) addShareConfigs(
 		use := uses[r.Name]
 		use.err = cmp.Or(use.err, r.Err)
 		use.deadLetterTopic = r.Configs[metadata.ConfigDeadLetterTopic].Text
+		use.runsWorkflows = strings.EqualFold(r.Configs[metadata.ConfigShareWorkflows].Text, "true")
 		for name, config := range r.Configs {
 			if config.IsSet {
 				use.configs = append(use.configs, name)

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/url"
@@ -16,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/timer/run"
 )
 
 const shareDescribeHelp = `Show the members of share groups, and their progress in each partition:
@@ -39,7 +42,7 @@ Each offset since the group started in the partition is counted in one of these 
   SKIPPED        offsets without a job for the group, such as transaction markers
 
 The line "dead jobs" counts those that you can redrive, as DEAD does in chronos queue list. The line
-"oldest ready job" appears when one has waited for a minute.
+"oldest ready job" appears when one has waited for a minute. A workflow queue has the line "runs".
 
 A dash means that the value is unknown because the partition's leader does not respond.`
 
@@ -89,7 +92,7 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 			for i, group := range args {
 				var d httpapi.Share
 				var problem *httpapi.Problem
-				err := s.request(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d)
+				err := s.Request(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d)
 				if errors.As(err, &problem) {
 					rejected = append(rejected, err)
 					continue
@@ -98,7 +101,7 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 					err = p.Result(nil, "")
 				}
 				if err == nil {
-					err = printShare(p, group, &d)
+					err = printShare(p, group, &d, s.runCounts(cmd.Context(), p, group, &d))
 				}
 				if err != nil {
 					return err
@@ -109,9 +112,36 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 	})
 }
 
-func printShare(p *output.Printer, group string, d *httpapi.Share) error {
+// runCounts returns nil unless the text output is that of a workflow queue. Only the route for its
+// runs tells it from another group without a dead-letter topic.
+func (s *shareCommand) runCounts(
+	ctx context.Context, p *output.Printer, group string, d *httpapi.Share,
+) map[run.State]int64 {
+	if p.JSON || d.DeadLetterTopic != "" || d.HidesDeadLetterTopic || len(d.Partitions) == 0 ||
+		d.Partitions[0].Topic != group {
+		return nil
+	}
+	var a httpapi.RunCounts
+	// After an error, the output only lacks the counts.
+	_ = s.Client().Call(ctx, "GET", "/v1/queues/"+url.PathEscape(group)+"/runs/count", nil, &a)
+	return a.Counts
+}
+
+func runsText(counts map[run.State]int64) string {
+	var parts []string
+	for _, state := range run.States {
+		if counts[state] > 0 {
+			parts = append(parts, fmt.Sprint(counts[state], " ", state))
+		}
+	}
+	return cmp.Or(strings.Join(parts, ", "), "none")
+}
+
+func printShare(p *output.Printer, group string, d *httpapi.Share, runs map[run.State]int64) error {
 	deadLetters := "no dead-letter topic"
-	if d.DeadLetterTopic != "" {
+	if runs != nil {
+		deadLetters = "a workflow queue, whose jobs are the turns of its runs\nruns: " + runsText(runs)
+	} else if d.DeadLetterTopic != "" {
 		deadLetters = "dead letters go to " + output.Graphic(d.DeadLetterTopic)
 	} else if d.HidesDeadLetterTopic {
 		deadLetters = "you lack the permission to see its dead-letter topic"

@@ -50,7 +50,7 @@ func (s *shareCommand) requestJob(
 	ctx context.Context, method string, args []string, verb string, into any,
 ) error {
 	path := httpapi.JobPath(args[0], args[1], args[2], args[3]) + verb
-	return s.request(ctx, method, path, nil, into)
+	return s.Request(ctx, method, path, nil, into)
 }
 
 func placeOf(args []string) string {

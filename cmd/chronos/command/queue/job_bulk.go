@@ -164,7 +164,7 @@ func (b *bulk) steps(
 	body.Confirmation, sum.DryRun = how, how.DryRun
 	for {
 		var a httpapi.JobsChanged
-		if err := b.request(ctx, "POST", httpapi.SharePath(group)+"/jobs/"+b.verb, body, &a); err != nil {
+		if err := b.Request(ctx, "POST", httpapi.SharePath(group)+"/jobs/"+b.verb, body, &a); err != nil {
 			return sum, "", err
 		}
 		sum.Matched, sum.Changed = sum.Matched+a.Matched, sum.Changed+a.Changed

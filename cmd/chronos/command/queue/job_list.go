@@ -89,7 +89,7 @@ func (s *shareCommand) eachJob(
 			query.Set("cursor", cursor)
 		}
 		var page httpapi.JobPage
-		err := s.request(ctx, "GET", httpapi.SharePath(group)+"/jobs?"+query.Encode(), nil, &page)
+		err := s.Request(ctx, "GET", httpapi.SharePath(group)+"/jobs?"+query.Encode(), nil, &page)
 		for i := 0; i < len(page.Jobs) && err == nil; i++ {
 			err = visit(&page.Jobs[i])
 		}

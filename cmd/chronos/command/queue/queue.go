@@ -155,7 +155,7 @@ func (s *shareCommand) selectTopic(cmd *cobra.Command, name, group string) error
 	isForGroup := cmd.Name() == "redrive" && !cmd.Flags().Changed("all-groups")
 	if mayOmit || isForGroup {
 		var d httpapi.Share
-		if err := s.request(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d); err != nil {
+		if err := s.Request(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d); err != nil {
 			return err
 		}
 		isOurs := func(p httpapi.SharePartition) bool { return p.Topic == name }
@@ -174,7 +174,10 @@ const queueListHelp = `List the queues, with the number of jobs in each state.
 
 An HTTP worker counts in WORKERS until about 30 seconds after its last request, even if it has
 exited. If the queue has no Kafka workers, the last one also counts while a job is running, and for
-30 seconds after that.`
+30 seconds after that.
+
+The jobs of a workflow queue are the turns of its active runs, and none is ever dead. chronos queue
+describe counts its runs, including the stalled ones.`
 
 func (s *shareCommand) newQueueList() *cobra.Command {
 	return s.NewHTTPCommand(&cobra.Command{
@@ -199,7 +202,7 @@ func (s *shareCommand) listAll(
 ) (all []httpapi.ShareListed, gap, err error) {
 	for {
 		var page httpapi.ShareList
-		if err := s.request(ctx, "GET", "/v1/shares?"+query.Encode(), nil, &page); err != nil {
+		if err := s.Request(ctx, "GET", "/v1/shares?"+query.Encode(), nil, &page); err != nil {
 			return nil, nil, err
 		}
 		all = append(all, page.Groups...)

@@ -124,7 +124,7 @@ func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 	r.body.DryRun, r.body.Limit, r.sum.Matched = true, new(jobs.RedriveMax), new(int64)
 	for isFirst := true; isFirst || r.body.Cursor != ""; isFirst = false {
 		var a httpapi.Redriven
-		if err := r.request(ctx, "POST", r.path, r.body, &a); err != nil {
+		if err := r.Request(ctx, "POST", r.path, r.body, &a); err != nil {
 			return err
 		}
 		r.body.Cursor, r.body.Until = a.NextCursor, a.Until
@@ -204,7 +204,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	}
 	count := httpapi.Redrive{AllGroups: r.body.AllGroups}
 	count.DryRun = true
-	if err := r.request(ctx, "POST", r.path, count, &r.sum); err != nil {
+	if err := r.Request(ctx, "POST", r.path, count, &r.sum); err != nil {
 		return err
 	}
 	r.sum.Preview = "" // The command passes Until instead.
@@ -243,11 +243,11 @@ func (r *redrive) printTotals(p *output.Printer) error {
 // It does not speed up to compensate for a slow step.
 func (r *redrive) send(ctx context.Context) error {
 	for due := time.Duration(0); r.sum.Left > 0 && (r.limit == 0 || r.sum.Sent < r.limit); {
-		if err := r.pause(ctx, due-r.Clock.Elapsed()); err != nil {
+		if err := r.Pause(ctx, due-r.Clock.Elapsed()); err != nil {
 			return err
 		}
 		began, before := r.Clock.Elapsed(), r.sum.Sent
-		if err := r.withRetries(ctx, func() error { return r.step(ctx) }); err != nil {
+		if err := r.WithRetries(ctx, func() error { return r.step(ctx) }); err != nil {
 			return err
 		}
 		if r.rate > 0 {

@@ -36,7 +36,7 @@ func (s *shareCommand) newReset() *cobra.Command {
 				return err
 			}
 			var a httpapi.ShareMoves
-			err = s.request(cmd.Context(), "POST", httpapi.SharePath(args[0])+"/reset", body, &a)
+			err = s.Request(cmd.Context(), "POST", httpapi.SharePath(args[0])+"/reset", body, &a)
 			if err != nil {
 				return err
 			}

@@ -1,11 +1,7 @@
 package queue
 
 import (
-	"context"
-	"errors"
-	"net/http"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
-	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -27,12 +22,6 @@ a share group, use chronos group delete.
 
 Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
 line is invalid.`
-
-// unavailableMax is how long a request is retried while the server responds with 503. It is longer
-// than a leader change takes. unavailablePause is the time between retries.
-const unavailableMax, unavailablePause = 30 * time.Second, 250 * time.Millisecond
-
-var errInterrupted = errors.New("interrupted")
 
 // shareCommand holds the state that the subcommands of chronos share have in common.
 type shareCommand struct {
@@ -62,43 +51,6 @@ func namedGroups(_ *cobra.Command, args []string) error {
 	return nil
 }
 
-// request sends a request to the HTTP API, with retries. All share group requests are safe to
-// repeat.
-func (s *shareCommand) request(ctx context.Context, method, path string, body, into any) error {
-	return s.withRetries(ctx, func() error { return s.Client().Call(ctx, method, path, body, into) })
-}
-
-// withRetries calls try again while the server responds with 503, for at most unavailableMax.
-func (s *shareCommand) withRetries(ctx context.Context, try func() error) error {
-	for end := s.Clock.Elapsed() + unavailableMax; ; {
-		var problem *httpapi.Problem
-		err := try()
-		if !errors.As(err, &problem) {
-			if err != nil && ctx.Err() != nil {
-				return errInterrupted
-			}
-			return err
-		}
-		if problem.Status == http.StatusTooManyRequests { // The user's quota paces the command.
-			end = s.Clock.Elapsed() + unavailableMax
-		} else if problem.Status != http.StatusServiceUnavailable || s.Clock.Elapsed() >= end {
-			problem.Detail = output.Graphic(problem.Detail) // The detail may contain a group ID.
-			return problem
-		}
-		if err := s.pause(ctx, unavailablePause); err != nil {
-			return err
-		}
-	}
-}
-
-// pause waits for d. It returns errInterrupted if a signal cancels ctx before or during the wait.
-func (s *shareCommand) pause(ctx context.Context, d time.Duration) error {
-	if d > 0 && !task.Sleep(s.Clock, d, ctx.Done()) || ctx.Err() != nil {
-		return errInterrupted
-	}
-	return nil
-}
-
 // jobCommands returns the subcommands that inspect and control jobs.
 func (s *shareCommand) jobCommands() []*cobra.Command {
 	return []*cobra.Command{
@@ -115,7 +67,7 @@ func (s *shareCommand) newSwitch(verb, short, done string) *cobra.Command {
 		Args: oneNamedGroup,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var a httpapi.ShareSettings
-			err := s.request(cmd.Context(), "POST", httpapi.SharePath(args[0])+"/"+verb, nil, &a)
+			err := s.Request(cmd.Context(), "POST", httpapi.SharePath(args[0])+"/"+verb, nil, &a)
 			if err != nil {
 				return err
 			}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/testenv"
@@ -155,8 +156,8 @@ func TestRedriveIsInterrupted(t *testing.T) {
 	cmd.SetArgs([]string{"redrive", "g", "--http", s.Addr})
 	cmd.SetOut(&s.Text)
 	cmd.SetErr(&s.Text)
-	if err := cmd.ExecuteContext(ctx); !errors.Is(err, errInterrupted) {
-		t.Errorf("got %v, want errInterrupted", err)
+	if err := cmd.ExecuteContext(ctx); !errors.Is(err, remote.ErrInterrupted) {
+		t.Errorf("got %v, want ErrInterrupted", err)
 	}
 	err := run("redrive g")
 	text := s.Text.String()

@@ -69,7 +69,7 @@ func (a admin) planChange(ctx context.Context, o *options) (*Plan, error) {
 		return nil, err
 	}
 	if err := o.checkChange(&s); err != nil {
-		return nil, err
+		return nil, service.Errorf("%v", err) // Run would take another error for a lost connection.
 	}
 	topic, deadLetters := named(o.topicSettings()), named(o.deadLetterSettings())
 	shown := output.Visible(&o.group, nil)
