@@ -39,7 +39,7 @@ test: ## run the quick tests; needs only Go
 
 test-all: test ## also run larger counts, simulations, crashes, Java, quick starts, pipelines, packages, browser
 	@.ci/test units simulations simulated_clusters simulated_queues servers upgrades reassignment fulldisk recovery \
-		backups ids noisyclients shareclients libraries appclient_units appclients languages pipelines outbox relay keycloak \
+		backups ids runs noisyclients shareclients libraries appclient_units appclients languages pipelines outbox relay keycloak \
 		tiers packages kubernetes browser $(ARGS)
 
 race: ## run the server's quick tests under the race detector
