@@ -366,9 +366,11 @@ export class Turn {
     const after_ms = timeout === 'forever' ? undefined : durationMs('timeout', timeout);
     let outcome = this.#outcome('wait', name);
     if (!outcome) {
-      this.#checkCancellation('wait', name);
       const isFree = (one: Value) => names.includes(one.name!) && !this.#consumed.has(one.sequence);
       const signal = this.#signals.find(isFree)?.sequence;
+      // The compensation must know of a signal that has come before the cancellation.
+      const cancelledAt = this.#find('cancellation')?.sequence ?? Infinity;
+      if (signal === undefined || signal > cancelledAt) this.#checkCancellation('wait', name);
       if (signal !== undefined) this.#consumed.add(signal);
       else if (after_ms === undefined) return this.#suspend();
       else if (!this.#hasPassed('wait', name)) {

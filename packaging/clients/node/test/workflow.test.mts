@@ -252,3 +252,25 @@ test('the time limit stops a step, and the hook wraps the turn', async (t) => {
   assert.deepEqual(turns, [id]);
   assert.equal((await queue.get(id))?.state, 'active');
 });
+
+test('a wait keeps the order of a signal and the cancellation', async (t) => {
+  const done: string[] = [];
+  const order = workflow('order', async (run: Run) => {
+    await run.wait('payment', 'paid');
+    try {
+      await run.step('ship', () => done.push(`ship ${run.id}`));
+    } catch (error) {
+      await run.step('refund', () => done.push(`refund ${run.id}`));
+      throw error;
+    }
+  });
+  const { queue } = await start(t, [order]);
+  for (const id of ['early', 'late']) await queue.add(order, null, { id });
+  await queue.drain();
+  await queue.signal('early', 'paid');
+  for (const id of ['early', 'late']) await queue.cancel(id);
+  await queue.signal('late', 'paid');
+  await queue.drain();
+  assert.deepEqual(done, ['refund early']);
+  for (const id of ['early', 'late']) assert.equal((await queue.get(id))?.state, 'cancelled');
+});

@@ -244,7 +244,8 @@ def test_a_stall_and_a_retry_after_a_deploy(chronos: Server) -> None:
         return run.version
 
     flows = begin(chronos, workflow("buggy", version=2)(partial(body, False)))
-    assert flows.retry("r") == "refused"
+    with pytest.raises(InvalidError, match="only a stalled run"):
+        flows.retry("r")
     for _ in range(2):
         with pytest.raises(KeyError):
             chronos.advance("1h", drain=flows)
@@ -344,6 +345,31 @@ def test_bad_input(chronos: Server) -> None:
     for text, request in requests.items():
         with pytest.raises(InvalidError, match=text):
             request()
-    assert (flows.get("absent"), flows.cancel("absent")) == (None, "unknown")
+    assert flows.get("absent") is None
+    with pytest.raises(NotFoundError, match="absent"):
+        flows.cancel("absent")
     with pytest.raises(NotFoundError):
         flows.result("absent", timeout="0s")
+
+
+@pytest.mark.parametrize(("is_paid_first", "want"), [(True, ["refund"]), (False, [])])
+def test_a_wait_keeps_the_order_of_a_signal_and_the_cancellation(
+    chronos: Server, is_paid_first: bool, want: list[str]
+) -> None:
+    @workflow("order")
+    def order(run: Run) -> None:
+        run.wait("payment", "paid")
+        try:
+            run.step("ship", lambda: calls.append("ship"))
+        except RunCancelled:
+            run.step("refund", lambda: calls.append("refund"))
+            raise
+
+    flows = begin(chronos, order)
+    flows.drain()
+    if not is_paid_first:
+        flows.cancel("r")
+    flows.signal("r", "paid")
+    flows.cancel("r")
+    flows.drain()
+    assert (status(flows).state, calls) == ("cancelled", want)

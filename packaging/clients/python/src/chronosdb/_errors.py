@@ -28,7 +28,7 @@ class InvalidError(ChronosError, ValueError):
 
 
 class NotFoundError(ChronosError):
-    """The queue does not exist."""
+    """The queue or the run does not exist."""
 
 
 class UnavailableError(ChronosError):

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ._async import AsyncClient, AsyncWorker
     from ._sync import Client, Worker
 
-type RunOutcome = Literal["done", "duplicate", "ended", "unknown", "refused"]
+type RunOutcome = Literal["done", "duplicate", "ended"]
 """What a request has done. Only "done" has changed the run."""
 
 _ENDS = ("completed", "failed", "cancelled", "terminated")
@@ -123,7 +123,9 @@ class BaseWorkflows:
         body = {"requests": [fields | {"op": op, "id": require_name("id", id)}]}
         http = self._client._states.get().http
         [result] = http.call(queue_path(self.name, "runs"), body, began=began)["results"]
-        if result["result"] in ("invalid", "full"):
+        if result["result"] == "unknown":
+            raise NotFoundError(result["detail"])
+        if result["result"] in ("invalid", "full", "refused"):
             raise InvalidError(result["detail"])
         outcome: RunOutcome = result["result"]
         return outcome

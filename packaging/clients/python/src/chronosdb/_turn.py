@@ -119,9 +119,12 @@ class Turn:
             raise InvalidError(f"wait {name!r} names no signal; give at least one")
         outcome = self._begin("wait", name)
         if outcome is None:
-            self._check_cancellation("wait", name)
             with self._lock:
                 found = next((n for n, s in self._signals.items() if s["name"] in names), None)
+                # The compensation must know of a signal that has come before the cancellation.
+                cancellation = self._stored["cancellation", "", ""].get(0)
+                if found is None or (cancellation and cancellation["sequence"] < found):
+                    self._check_cancellation("wait", name)
                 if found is not None:
                     del self._signals[found]
             if found is None and ms is not None:
