@@ -85,7 +85,8 @@ def test_a_late_payment(chronos: Server) -> None:
     billing.declare()  # A worker calls billing.work().
     billing.add(dunning, {"contacts": ["ann", "bob"]}, id="invoice-7")
     chronos.advance("18d", drain=billing)  # drains at each due time
-    assert (run := billing.get("invoice-7")) and run.progress == "reminding"
+    assert (run := billing.get("invoice-7"))
+    assert run.progress == "reminding"
     billing.signal("invoice-7", "paid", {"cents": 900})
     billing.drain()
     assert billing.result("invoice-7", timeout="5s") == "paid late"
