@@ -8,8 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
+	"github.com/chronosdb/chronosdb/groups/queues/keyorder"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -121,8 +120,7 @@ func (n *Node) workflowQueue(ctx context.Context, name string) (*metadata.Topic,
 func homeOf(t *metadata.Topic, id string) share.Partition {
 	index, isChild := run.HomeOfChild(id)
 	if !isChild || int(index) >= len(t.Partitions) {
-		hash := kgo.StickyKeyPartitioner(nil).ForTopic("")
-		index = int32(hash.Partition(&kgo.Record{Key: []byte(id)}, len(t.Partitions)))
+		index = keyorder.JavaPartition([]byte(id), int32(len(t.Partitions)))
 	}
 	return KeyOf(t, index)
 }
@@ -166,7 +164,7 @@ func callHomes[T any](
 	results, errs := make([]run.Result, len(all)), make([]error, len(all))
 	var calls sync.WaitGroup
 	for home, own := range places {
-		calls.Go(func() {
+		call := func() {
 			got, err := callHome(ctx, n, c, home, items[home])
 			if err == nil && len(got) != len(own) {
 				err = fmt.Errorf("%w: a broker has sent %d results for %d requests", ErrUnavailable,
@@ -176,7 +174,12 @@ func callHomes[T any](
 				results[own[i]] = got[i]
 			}
 			errs[own[0]] = err
-		})
+		}
+		if len(places) == 1 { // A new goroutine would have to grow its stack.
+			call()
+		} else {
+			calls.Go(call)
+		}
 	}
 	calls.Wait()
 	return results, cmp.Or(errs...)

@@ -85,11 +85,7 @@ func (n *Node) loadTurns(ctx context.Context, jobs []pull.Job, bytesMax int) ([]
 	for i := range jobs {
 		lookups[i] = run.Lookup{ID: string(jobs[i].Key), WantsAll: true, Turn: new(turnOf(jobs[i].Value))}
 	}
-	runs, err := home.Load(ctx, lookups, int64(bytesMax))
-	if err != nil {
-		return nil, err
-	}
-	return runs, nil
+	return home.Load(ctx, lookups, int64(bytesMax))
 }
 
 // RunCommit is a worker's commit for the run of its job.

@@ -2,8 +2,11 @@ package queues
 
 import (
 	"context"
+	"math/bits"
 	"sync/atomic"
 	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -22,9 +25,16 @@ const (
 // each open run whose job is gone, as after a purge or a reset of its group.
 type sweeper struct {
 	n *Node
-	// delivered belongs to the sweeper's goroutine. It has a note of an earlier sweep.
-	delivered map[sweptPartition]partition.Delivered
-	stats     atomic.Pointer[map[string]RunStats]
+	// notes belongs to the sweeper's goroutine.
+	notes map[sweptPartition]sweepNote
+	stats atomic.Pointer[map[string]RunStats]
+}
+
+// sweepNote is what a partition's sweep leaves for the next one.
+type sweepNote struct {
+	delivered partition.Delivered
+	counts    run.Counts
+	failures  uint // in a row
 }
 
 type sweptPartition struct {
@@ -50,7 +60,7 @@ func startSweeper(n *Node) *sweeper {
 }
 
 func (s *sweeper) sweepAll() (pause time.Duration) {
-	delivered, stats := map[sweptPartition]partition.Delivered{}, map[string]RunStats{}
+	notes, stats := map[sweptPartition]sweepNote{}, map[string]RunStats{}
 	for t := range s.n.o.Replicas.Image().EachTopic() {
 		for i := 0; i < len(t.Partitions) && t.Config.HoldsRuns; i++ {
 			home := KeyOf(t, int32(i))
@@ -59,9 +69,11 @@ func (s *sweeper) sweepAll() (pause time.Duration) {
 				continue
 			}
 			key, sum, runs := sweptPartition{p, p.LeaderEpoch()}, stats[t.Name], p.Runs()
-			var counts run.Counts
-			delivered[key], counts = s.sweep(p, home, s.delivered[key])
-			sum.Counts.Add(counts)
+			note := s.notes[key]
+			note.report(p.Logger(), s.sweep(p, home, &note))
+			notes[key] = note
+			runs.Age()
+			sum.Counts.Add(note.counts)
 			sum.Turns += runs.Turns.Load()
 			sum.LostCommits += runs.LostCommits.Load()
 			sum.Repairs += runs.Repairs.Load()
@@ -69,38 +81,51 @@ func (s *sweeper) sweepAll() (pause time.Duration) {
 			stats[t.Name] = sum
 		}
 	}
-	s.delivered = delivered
+	s.notes = notes
 	s.stats.Store(&stats)
 	return runSweepInterval
 }
 
-// sweep returns the note for the next sweep. It keeps the earlier one until the group has finished
-// the jobs below its end. A failure only leaves work for that sweep.
-func (s *sweeper) sweep(
-	p *partition.Partition, home share.Partition, earlier partition.Delivered,
-) (_ partition.Delivered, counts run.Counts) {
+// report logs ever more rarely while the sweeps fail. A single failure is usual at a failover.
+func (note *sweepNote) report(logger *zap.Logger, err error) {
+	if err == nil {
+		note.failures = 0
+		return
+	}
+	note.failures++
+	if note.failures > 1 && bits.OnesCount(note.failures) == 1 {
+		logger.Warn("the sweep of runs keeps failing, so expired runs stay on the disk, and runs "+
+			"that have lost their jobs wait; see chronos doctor",
+			zap.Uint("sweeps", note.failures), zap.Error(err))
+	}
+}
+
+// sweep keeps the earlier note of deliveries until the group has finished the jobs below its end. A
+// failure only leaves work for the next sweep.
+func (s *sweeper) sweep(p *partition.Partition, home share.Partition, note *sweepNote) error {
 	ctx, cancel := context.WithTimeout(s.n.keeper.tasks.Context(), runSweepWaitMax)
 	defer cancel()
 	for range runSweepRoundsMax {
-		found, err := p.Runs().Survey(ctx, earlier.Before)
+		found, err := p.Runs().Survey(ctx, note.delivered.Before)
 		if err != nil {
-			break
+			return err
 		}
-		counts = found.Counts
+		note.counts = found.Counts
 		requests, next := found.Expired, found.Delivered
-		if len(found.Overdue) > 0 && s.hasFinished(ctx, p, home, earlier.End) {
+		if len(found.Overdue) > 0 && s.hasFinished(ctx, p, home, note.delivered.End) {
 			requests = append(requests, found.Overdue...)
 		} else if len(found.Overdue) > 0 {
-			next = earlier
+			next = note.delivered
 		}
 		if len(requests) == 0 {
-			return next, counts
+			note.delivered = next
+			return nil
 		}
 		if _, err := p.Runs().Do(ctx, requests); err != nil {
-			break
+			return err
 		}
 	}
-	return earlier, counts
+	return nil
 }
 
 // hasFinished reports whether the queue's group reads the partition, and needs no job below end.

@@ -28,7 +28,8 @@ type Runs struct {
 
 	mu struct {
 		lockorder.Mutex[lockorder.Runs]
-		facts unappliedFacts
+		facts  unappliedFacts
+		recent run.Recent
 		// waiters is by run. The HTTP API's limit on polls bounds it.
 		waiters map[string]*resultWaiters
 	}
@@ -63,7 +64,7 @@ func (r *Runs) enter(ctx context.Context) (Leadership, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err = cmp.Or(err, l.Check()); err == nil && r.readyIn.Load() != 1+int64(l.epoch) {
-		r.mu.facts = unappliedFacts{index: s.schedule}
+		r.mu.facts, r.mu.recent = unappliedFacts{index: s.schedule}, run.Recent{}
 		r.readyIn.Store(1 + int64(l.epoch))
 	}
 	return l, err
@@ -179,6 +180,7 @@ func (r *Runs) decide(l Leadership, requests []run.Request) (d decided, _ error)
 	results, change, err := run.Decide(facts, requests, run.Context{
 		Now: now, Stamp: run.Stamp(stamp), Partition: p.index, RetentionMs: cfg.RunRetentionMs,
 		MaxDelayMs: cfg.ScheduleMaxDelayMs, Room: cfg.ScheduleMaxPending - facts.index.Pending(),
+		Recent: &r.mu.recent,
 	})
 	if err != nil {
 		return d, cmp.Or(l.Check(), p.readError(err))
@@ -190,7 +192,8 @@ func (r *Runs) decide(l Leadership, requests []run.Request) (d decided, _ error)
 	if err := r.appendLocked(l, &change, now, &d); err != nil {
 		return d, err
 	}
-	facts.add(d.end, &change.Facts)
+	facts.add(d.end, change.Facts)
+	r.mu.recent.Note(&change, d.end)
 	r.wakeLocked(change.Ended)
 	r.Turns.Add(int64(len(change.WakeUps)))
 	r.Repairs.Add(int64(change.Repairs))

@@ -11,66 +11,82 @@ import (
 	"github.com/chronosdb/chronosdb/timer/run"
 )
 
-// This file reads runs. It reads only the index, which has nothing that is uncommitted, and so
-// holds no lock while it does.
+// This file reads runs, from their copies or from the index. It holds no lock while it does.
 
-// read calls fn once the index has the earlier changes of some runs, or of all if ids is nil. It
+// view is what a reader takes from under the mutex.
+type view struct {
+	// now is not after the time of any later change.
+	now    clock.UnixMs
+	copies []run.Copy // by lookup
+	// The staging log must be committed up to copiedEnd, and in the index up to otherEnd.
+	copiedEnd, otherEnd batch.Offset
+}
+
+// read calls fn once the earlier changes of some runs can be read, or of all if lookups is nil. It
 // fails unless this node still leads afterwards.
 func (r *Runs) read(
-	ctx context.Context, ids []string, fn func(facts run.Facts, now clock.UnixMs) error,
+	ctx context.Context, lookups []run.Lookup, fn func(facts run.Facts, v view) error,
 ) error {
 	l, err := r.enter(ctx)
 	if err != nil {
 		return err
 	}
-	now, end := r.unappliedEnd(ids)
-	if err := r.awaitIndexed(ctx, l, end); err != nil {
+	v := r.view(lookups)
+	if err := r.awaitCommitted(ctx, l, v.copiedEnd); err != nil {
 		return err
 	}
-	if err := fn(r.p.Schedule(), now); err != nil {
+	if err := r.awaitIndexed(ctx, l, v.otherEnd); err != nil {
+		return err
+	}
+	if err := fn(r.p.Schedule(), v); err != nil {
 		return cmp.Or(l.Check(), r.p.readError(err))
 	}
 	return l.Confirm(ctx)
 }
 
-// unappliedEnd also returns a time that is not after that of any later change.
-func (r *Runs) unappliedEnd(ids []string) (now clock.UnixMs, end batch.Offset) {
+func (r *Runs) view(lookups []run.Lookup) view {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	facts := &r.mu.facts
 	facts.trim()
-	if ids == nil {
-		end = facts.end()
+	v := view{now: r.p.nowFor(r.p.config.Load().RunRetentionMs)}
+	if lookups == nil {
+		v.otherEnd = facts.end()
 	}
-	for _, id := range ids {
-		end = max(end, facts.byKey[run.HeadKey(id)].end)
+	for _, l := range lookups {
+		c := r.mu.recent.Get(l.ID)
+		v.copies, v.copiedEnd = append(v.copies, c), max(v.copiedEnd, c.End)
+		if c.Run == nil {
+			v.otherEnd = max(v.otherEnd, facts.byKey[run.HeadKey(l.ID)].end)
+		}
 	}
-	return r.p.nowFor(r.p.config.Load().RunRetentionMs), end
+	return v
 }
 
 // Load returns the runs of some lookups, with nil for each that is absent. It leaves out the last
-// ones once the values have bytesMax.
+// ones once the values have bytesMax. The caller must not change the runs.
 func (r *Runs) Load(
 	ctx context.Context, lookups []run.Lookup, bytesMax int64,
 ) (runs []*run.Run, _ error) {
-	ids := make([]string, len(lookups))
-	for i := range lookups {
-		ids[i] = lookups[i].ID
-	}
-	err := r.read(ctx, ids, func(facts run.Facts, now clock.UnixMs) error {
-		for i := 0; i < len(lookups) && bytesMax > 0; i++ {
-			one, err := run.Load(facts, lookups[i], now)
-			if err != nil {
-				return err
+	err := r.read(ctx, lookups, func(facts run.Facts, v view) (err error) {
+		for i := 0; i < len(lookups) && bytesMax > 0 && err == nil; i++ {
+			var one *run.Run
+			if c := v.copies[i]; c.Run != nil {
+				one = c.Load(lookups[i], v.now)
+			} else {
+				one, err = run.Load(facts, lookups[i], v.now)
 			}
 			runs = append(runs, one)
 			if one != nil {
 				bytesMax -= one.Size()
 			}
 		}
-		return nil
+		return err
 	})
-	return runs, err
+	if err != nil {
+		return nil, err
+	}
+	return runs, nil
 }
 
 // resultWaiters are the callers of Await for one run.
@@ -135,8 +151,8 @@ func (r *Runs) wakeLocked(ended []string) {
 
 // List returns a page of the runs.
 func (r *Runs) List(ctx context.Context, q run.Query) (page run.Page, _ error) {
-	err := r.read(ctx, nil, func(facts run.Facts, now clock.UnixMs) (err error) {
-		page, err = run.List(facts, q, r.p.index, now)
+	err := r.read(ctx, nil, func(facts run.Facts, v view) (err error) {
+		page, err = run.List(facts, q, r.p.index, v.now)
 		return err
 	})
 	return page, err
@@ -144,7 +160,7 @@ func (r *Runs) List(ctx context.Context, q run.Query) (page run.Page, _ error) {
 
 // Count returns the number of runs in each state.
 func (r *Runs) Count(ctx context.Context) (counts run.Counts, _ error) {
-	err := r.read(ctx, nil, func(facts run.Facts, _ clock.UnixMs) (err error) {
+	err := r.read(ctx, nil, func(facts run.Facts, _ view) (err error) {
 		counts, err = run.Count(facts)
 		return err
 	})
@@ -165,17 +181,24 @@ type Survey struct {
 	Expired, Overdue []run.Request
 }
 
+// Age frees the copies of the runs that have not changed since its last call.
+func (r *Runs) Age() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.recent.Age()
+}
+
 // Survey finds the expired runs, and the open ones that were due before a time.
 func (r *Runs) Survey(ctx context.Context, before clock.UnixMs) (s Survey, _ error) {
-	err := r.read(ctx, nil, func(facts run.Facts, now clock.UnixMs) error {
+	err := r.read(ctx, nil, func(facts run.Facts, v view) error {
 		// Schedule.FirstDue may not know yet what this read has applied.
 		first, err := r.p.Schedule().Summary().First(entry.MinKey)
-		s.Delivered = Delivered{min(now, first.Due), r.p.LogEnd()}
+		s.Delivered = Delivered{min(v.now, first.Due), r.p.LogEnd()}
 		if err == nil {
 			s.Counts, err = run.Count(facts)
 		}
 		if err == nil {
-			s.Expired, err = run.Expired(facts, now)
+			s.Expired, err = run.Expired(facts, v.now)
 		}
 		if err == nil {
 			s.Overdue, err = run.Overdue(facts, before)

@@ -22,10 +22,10 @@ type unappliedFact struct {
 
 type unappliedBatch struct {
 	end     batch.Offset
-	changes *staging.Facts
+	changes staging.Facts
 }
 
-func (u *unappliedFacts) add(end batch.Offset, changes *staging.Facts) {
+func (u *unappliedFacts) add(end batch.Offset, changes staging.Facts) {
 	if u.byKey == nil {
 		u.byKey = map[string]unappliedFact{}
 	}

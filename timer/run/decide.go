@@ -21,6 +21,8 @@ type Context struct {
 	RetentionMs, MaxDelayMs int64
 	// Room is the number of further wake-ups that the partition's limit allows.
 	Room int64
+	// Recent, if set, saves reads. It does not change the decision.
+	Recent *Recent
 }
 
 // Change is the effect of some requests. It must be stored as one batch.
@@ -28,6 +30,8 @@ type Change struct {
 	staging.Facts
 	Ended   []string // the IDs of the runs that have got their results
 	Repairs int      // the runs that had lost their jobs
+	drafts  []*draft // the changed ones
+	counts  *Counts  // nil if they have not changed
 }
 
 // Decide applies requests in their order. The facts must include all earlier changes. An error

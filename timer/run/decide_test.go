@@ -22,6 +22,7 @@ type home struct {
 	facts   map[string][]byte
 	wakeUps map[string]staging.WakeUp // the last one of each run, unless it was cancelled
 	last    Change
+	recent  Recent
 }
 
 func newHome(t *testing.T) *home {
@@ -63,6 +64,7 @@ func (h *home) do(requests ...Request) []Result {
 	h.Stamp.Offset++
 	results, c, err := Decide(h, requests, h.Context)
 	h.must(err)
+	h.decideWithCopies(requests, results, &c)
 	for _, key := range c.Forget {
 		delete(h.facts, key)
 	}
@@ -80,6 +82,7 @@ func (h *home) do(requests ...Request) []Result {
 	}
 	h.last = c
 	h.checkInvariants()
+	h.checkCopies()
 	return results
 }
 

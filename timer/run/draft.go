@@ -30,6 +30,9 @@ type draft struct {
 	forgotten               []string
 	added                   []Value
 	places                  map[Label]int // in added
+	// isWhole means that the run has no values besides copied and added.
+	isWhole bool
+	copied  []Value
 }
 
 // decision is the state of Decide. After err is set, its reads find nothing.
@@ -53,9 +56,16 @@ func (x *decision) load(id string) *draft {
 	if d := x.drafts[id]; d != nil {
 		return d
 	}
-	h, err := readHead(x.facts, id)
-	d := &draft{Head: h, stored: h}
-	x.drafts[id], x.order, x.err = d, append(x.order, d), cmp.Or(x.err, err)
+	d := &draft{}
+	if c := x.Recent.Get(id); c.Run != nil {
+		d.stored, d.copied, d.isWhole = c.Head, c.Values, true
+	} else {
+		var err error
+		d.stored, err = readHead(x.facts, id)
+		d.isWhole, x.err = !d.stored.exists(), cmp.Or(x.err, err)
+	}
+	d.Head = d.stored
+	x.drafts[id], x.order = d, append(x.order, d)
 	if d.isExpired(x.Now) {
 		x.forget(d)
 	}
@@ -79,6 +89,7 @@ func (x *decision) forget(d *draft) {
 		slices.Sort(d.forgotten)
 	}
 	d.isForgotten, d.isChanged, d.added, d.places = true, true, nil, nil
+	d.isWhole, d.copied = !d.hasRemains, nil
 	if d.hasRemains {
 		d.Due = min(d.Due, x.Now)
 	} else {
@@ -90,7 +101,10 @@ func (x *decision) find(d *draft, l Label) (v Value, ok bool) {
 	if i, isAdded := d.places[l]; isAdded {
 		return d.added[i], true
 	}
-	if d.isForgotten || !d.stored.exists() {
+	if i := slices.IndexFunc(d.copied, func(v Value) bool { return v.Label == l }); i >= 0 {
+		return d.copied[i], true
+	}
+	if d.isForgotten || d.isWhole {
 		return v, false
 	}
 	v, ok, err := readValue(x.facts, d.ID, valueKey(d.ID, l))
@@ -139,19 +153,21 @@ func (x *decision) finish() {
 		}
 		x.store(d)
 		x.moveWakeUp(d)
-		for n, h := range map[int64]*Head{-1: &d.stored, 1: &d.Head} {
-			if h.exists() {
-				delta[slices.Index(States[:], h.State)] += n
-			}
+		x.change.drafts = append(x.change.drafts, d)
+		if d.stored.exists() {
+			delta[slices.Index(States[:], d.stored.State)]--
+		}
+		if d.exists() {
+			delta[slices.Index(States[:], d.State)]++
 		}
 	}
 	for _, partition := range slices.Sorted(maps.Keys(x.marks)) {
 		x.keep(markKey(partition), encodeMark(x.marks[partition]))
 	}
 	if delta != (Counts{}) {
-		counts, err := Count(x.facts)
+		counts, err := x.Recent.count(x.facts)
 		counts.Add(delta)
-		x.err = cmp.Or(x.err, err)
+		x.change.counts, x.err = &counts, cmp.Or(x.err, err)
 		x.keep(spaceCounts, counts.encode())
 	}
 }

@@ -52,11 +52,15 @@ type Lookup struct {
 	Turn *Stamp `json:"turn,omitempty"`
 }
 
+func (l *Lookup) finds(h *Head, now UnixMs) bool {
+	return h.exists() && !h.isExpired(now) && (l.Turn == nil || h.State == Open && h.Turn == *l.Turn)
+}
+
 // Load returns a run, or nil if there is none. The facts may change meanwhile, because the values
 // that a head counts never do.
 func Load(facts Facts, l Lookup, now UnixMs) (*Run, error) {
 	h, err := readHead(facts, l.ID)
-	if !h.exists() || h.isExpired(now) || l.Turn != nil && (h.State != Open || h.Turn != *l.Turn) {
+	if !l.finds(&h, now) {
 		return nil, err
 	}
 	r := &Run{Head: h}

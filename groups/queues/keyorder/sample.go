@@ -31,10 +31,17 @@ const (
 	anyPartitioner = murmur2 | crc | fnv1a
 )
 
+// java has no state for a record with a key. Creating it seeds a generator, which is slow.
+var java = kgo.StickyKeyPartitioner(nil).ForTopic("")
+
+// JavaPartition returns the partition that Java's producer gives a key, which must not be nil.
+func JavaPartition(key []byte, partitions int32) int32 {
+	return int32(java.Partition(&kgo.Record{Key: key}, int(partitions)))
+}
+
 // matching returns the partitioners that put a key in the given partition.
 func matching(key []byte, partition, partitions int32) (p Partitioners) {
-	java := kgo.StickyKeyPartitioner(nil).ForTopic("")
-	if java.Partition(&kgo.Record{Key: key}, int(partitions)) == int(partition) {
+	if JavaPartition(key, partitions) == partition {
 		p |= murmur2
 	}
 	if crc32.ChecksumIEEE(key)%uint32(partitions) == uint32(partition) {
