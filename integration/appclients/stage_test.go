@@ -35,19 +35,24 @@ type stage struct {
 }
 
 func newStage(t *testing.T, who subject, isSecure bool) *stage {
+	return newStageWith(t, who, isSecure, harness.Options{})
+}
+
+func newStageWith(t *testing.T, who subject, isSecure bool, o harness.Options) *stage {
 	s := &stage{subject: who, t: t, http: &http.Client{Timeout: waitMax}}
 	if s.client != nil {
 		s.client.Need(t)
 	}
-	args := []string{"--group-share-min-record-lock-duration", "1s"}
+	o.Args = []string{"--group-share-min-record-lock-duration", "1s"}
+	s.server = harness.Prepare(t, o)
 	if isSecure {
 		s.security = harness.NewSecurity(t)
-		s.server = s.security.Start(args...)
+		s.security.Secure(s.server)
 		s.url, s.http.Transport = "https://"+s.server.HTTPAddr(), &http.Transport{TLSClientConfig: s.security.TLS()}
 	} else {
-		s.server = harness.Start(t, harness.Options{Args: args})
 		s.url = "http://" + s.server.HTTPAddr()
 	}
+	s.server.Up()
 	var err error
 	s.handlers, err = net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	s.must(err)

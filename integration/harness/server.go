@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,8 @@ const logTail = 8 << 10
 
 // Options configures a test server. The zero value is valid.
 type Options struct {
+	// IsDev gives the server a clock that a test can advance. It keeps no data.
+	IsDev   bool
 	DataDir string   // default: a temporary directory of the test
 	Args    []string // more flags of `chronos serve`
 	// FilesMax is the server's file descriptor limit. By default it inherits the test's limit.
@@ -52,6 +55,10 @@ func Prepare(tb testing.TB, o Options) *Server {
 	launch, addr, err := ServeLaunch(o.DataDir, o.Args...)
 	if err != nil {
 		tb.Fatalf("prepare a server: %v", err)
+	}
+	if o.IsDev {
+		i := slices.Index(launch.Args, "--data-dir")
+		launch.Args = slices.Replace(launch.Args, i, i+2, "--dev")
 	}
 	if o.FilesMax > 0 {
 		shell := fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, o.FilesMax)
