@@ -12,7 +12,13 @@ type History struct {
 	Commits  []Commit
 	// Final has each run that was named in a request or a view, as it was after the faults.
 	Final     map[string]*Run
+	Restores  []Restore // in their order
 	HasFaults bool
+}
+
+// Restore is a return to a backup. No client or worker may be active At its time.
+type Restore struct {
+	BackupBegan, BackupEnded, At time.Time
 }
 
 // Run is a run as the HTTP API shows it. Its state is empty if it does not exist.
@@ -53,12 +59,14 @@ const (
 	Void
 )
 
-// Request is a start, a signal or a cancellation, including its repetitions.
+// Request is a start, signal, cancel or retry, including its repetitions. The Op fail is a worker's
+// final failure of a job.
 type Request struct {
 	Op, ID         string
 	Data           string // JSON
 	Verdict        Verdict
 	Sent, Answered time.Time
+	DelayMs        int64 // of a start
 }
 
 // View is a response to a reader, or a job.
@@ -70,9 +78,10 @@ type View struct {
 	Steps      []Step
 }
 
-// Step is a step that a worker has begun.
+// Step is an attempt that a worker has begun. The failures and the backoffs have its Index.
 type Step struct {
 	Name           string
+	Index          int
 	IsCompensation bool
 }
 
@@ -80,16 +89,20 @@ type Step struct {
 type Timer struct {
 	Call    string `json:"call"`
 	Name    string `json:"name"`
+	Index   int    `json:"index,omitempty"`
 	AfterMs int64  `json:"after_ms"`
 }
 
 // Commit is one attempt to commit. It may have been stored without an acknowledgement.
 type Commit struct {
-	Job            *View
-	Values         []Value
-	Timers         []Timer
-	IsAcknowledged bool
-	Sent, Answered time.Time
+	Job                       *View
+	Values                    []Value
+	Timers                    []Timer
+	Suspends, CancelsChildren bool
+	IsAcknowledged            bool
+	// Revision is the one that was sent, and NewRevision is that of the acknowledgement.
+	Revision, NewRevision string
+	Sent, Answered        time.Time
 }
 
 // All returns the values of one kind, in their order.
@@ -102,10 +115,13 @@ func (r *Run) All(kind string) (all []Value) {
 	return all
 }
 
-// Find returns the first value with a kind and a name, or nil.
-func (r *Run) Find(kind, name string) *Value {
+// Find is FindAt with the index 0.
+func (r *Run) Find(kind, name string) *Value { return r.FindAt(kind, name, 0) }
+
+// FindAt returns the first value with a kind, a name and an index, or nil.
+func (r *Run) FindAt(kind, name string, index int) *Value {
 	for i, v := range r.Values {
-		if v.Kind == kind && v.Name == name {
+		if v.Kind == kind && v.Name == name && v.Index == index {
 			return &r.Values[i]
 		}
 	}

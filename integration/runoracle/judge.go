@@ -26,6 +26,8 @@ const (
 	WholeJoins    Rule = "a join has each child's result once"
 	FencedCommits Rule = "a commit fails after another worker has received the run"
 	Cancellations Rule = "only compensation begins after a cancellation"
+	PromptWakeUps Rule = "a suspension ends at an input that its worker has not seen"
+	TrueStalls    Rule = "a run stalls only after a failure, and until a retry or a cancellation"
 	NoneStuck     Rule = "each run ends, or waits for a true cause"
 )
 
@@ -37,6 +39,12 @@ type Violation struct {
 
 // Error names the rule and the run.
 func (v Violation) Error() string { return fmt.Sprintf("%s: run %s %s", v.Rule, v.ID, v.Detail) }
+
+// IsLasting reports whether the violation rests only on responses. Any other may vanish once the
+// runs are at rest, and the history is complete.
+func (v Violation) IsLasting() bool {
+	return v.Rule == StepsOnce || v.Rule == FencedCommits || v.Rule == PromptWakeUps
+}
 
 // story is the part of a history that concerns one run.
 type story struct {
@@ -51,6 +59,9 @@ type story struct {
 
 // Judge returns the violations in a history, in the order of the runs' IDs.
 func Judge(h History) (all []Violation) {
+	for _, r := range h.Restores {
+		h = r.rewind(h)
+	}
 	stories := map[string]*story{}
 	of := func(id string) *story {
 		if stories[id] == nil {
@@ -77,7 +88,8 @@ func Judge(h History) (all []Violation) {
 		s := stories[id]
 		for _, check := range []func(){
 			s.checkStarts, s.checkViews, s.checkCommits, s.checkSteps, s.checkSignals, s.checkWaits,
-			s.checkDeadlines, s.checkJoin, s.checkCancellations, s.checkRest,
+			s.checkDeadlines, s.checkJoin, s.checkCancellations, s.checkRest, s.checkRevisions,
+			s.checkWakeUps, s.checkDelay, s.checkBackoffs, s.checkStalls, s.checkCancelledChildren,
 		} {
 			check()
 		}
@@ -168,7 +180,8 @@ func (s *story) checkCommits() {
 			continue
 		}
 		for _, v := range c.Values {
-			if got := s.final.Find(v.Kind, v.Name); got == nil || !bytes.Equal(got.Data, v.Data) {
+			got := s.final.FindAt(v.Kind, v.Name, v.Index)
+			if got == nil || !bytes.Equal(got.Data, v.Data) {
 				s.report(OneStory, "has lost the acknowledged %s %q", v.Kind, v.Name)
 			}
 		}
@@ -182,17 +195,19 @@ func (s *story) checkCommits() {
 }
 
 func (s *story) checkSteps() {
-	hasBegun := map[string]bool{}
+	hasBegun := map[Step]bool{}
 	for _, job := range s.views {
 		for _, step := range job.Steps {
 			isStored := slices.ContainsFunc(s.commits, func(c Commit) bool {
 				return c.IsAcknowledged && c.Answered.Before(job.Asked) &&
-					slices.ContainsFunc(c.Values, func(v Value) bool { return v.Name == step.Name })
+					slices.ContainsFunc(c.Values, func(v Value) bool {
+						return v.Name == step.Name && (v.Kind == "outcome" || v.Index >= step.Index)
+					})
 			})
-			if isStored || hasBegun[step.Name] && !s.hasFaults {
+			if isStored || hasBegun[step] && !s.hasFaults {
 				s.report(StepsOnce, "has begun %q again in job %d", step.Name, job.Offset)
 			}
-			hasBegun[step.Name] = true
+			hasBegun[step] = true
 		}
 	}
 }
@@ -250,7 +265,7 @@ func (s *story) checkDeadlines() {
 	for _, v := range s.final.All("deadline") {
 		isAsked := slices.ContainsFunc(s.commits, func(c Commit) bool {
 			return c.Sent.UnixMilli() <= v.AtMs+slackMs &&
-				slices.Contains(c.Timers, Timer{v.Call, v.Name, v.Int() - v.AtMs})
+				slices.Contains(c.Timers, Timer{v.Call, v.Name, v.Index, v.Int() - v.AtMs})
 		})
 		if !isAsked {
 			s.report(FirmDeadlines, "has a deadline for %q that no worker has asked for", v.Name)
@@ -301,6 +316,102 @@ func (s *story) checkCancellations() {
 		for _, job := range s.views {
 			if r.precedes(job.Asked) && len(job.Steps) > 0 && !job.Steps[0].IsCompensation {
 				s.report(Cancellations, "has begun %q in job %d", job.Steps[0].Name, job.Offset)
+			}
+		}
+	}
+}
+
+func (s *story) checkCancelledChildren() {
+	end := s.final.Find("result", "")
+	mayCancel := end != nil ||
+		slices.ContainsFunc(s.commits, func(c Commit) bool { return c.CancelsChildren })
+	for _, child := range s.children {
+		if child.IsCancelled {
+			if !mayCancel {
+				s.report(Cancellations, "has not cancelled its child %s", child.ID)
+			}
+			continue
+		}
+		result := child.Find("result", "")
+		outlives := func(ms int64) bool { return result == nil || result.AtMs > ms }
+		if end != nil && outlives(end.AtMs) || slices.ContainsFunc(s.commits, func(c Commit) bool {
+			return c.IsAcknowledged && c.CancelsChildren && outlives(c.Answered.UnixMilli()+slackMs)
+		}) {
+			s.report(Cancellations, "has spared its child %s", child.ID)
+		}
+	}
+}
+
+func (s *story) checkRevisions() {
+	isUsed := map[string]bool{}
+	for _, c := range s.commits {
+		if c.IsAcknowledged && isUsed[c.Revision] {
+			s.report(FencedCommits, "has stored two commits for the revision %s", c.Revision)
+		}
+		isUsed[c.Revision] = isUsed[c.Revision] || c.IsAcknowledged
+	}
+}
+
+// checkWakeUps judges the views that show a run as a suspension has left it, but for inputs.
+func (s *story) checkWakeUps() {
+	for _, c := range s.commits {
+		for _, v := range s.views {
+			if !c.IsAcknowledged || !c.Suspends || v.Revision != c.NewRevision || v.State == "stalled" {
+				continue
+			}
+			for _, input := range v.Values[min(len(c.Job.Values), len(v.Values)):] {
+				isLate := v.DueMs == 0 || v.DueMs > max(input.AtMs, c.Answered.UnixMilli())+slackMs
+				if isLate && (input.Kind == "signal" || input.Kind == "cancellation") {
+					s.report(PromptWakeUps, "is due at %d despite a %s at %d", v.DueMs, input.Kind, input.AtMs)
+				}
+			}
+		}
+	}
+}
+
+func (s *story) checkDelay() {
+	data := s.final.Find("data", "")
+	if data == nil {
+		return
+	}
+	start := senderOf(s.sent("start"), data)
+	for _, job := range s.views {
+		if start != nil && job.IsJob && !job.IsCancelled &&
+			job.Got.UnixMilli()+slackMs < start.Sent.UnixMilli()+start.DelayMs {
+			s.report(FirmDeadlines, "had job %d before the end of its delay", job.Offset)
+		}
+	}
+}
+
+func (s *story) checkBackoffs() {
+	for _, job := range s.views {
+		for _, step := range job.Steps {
+			backoff := job.FindAt("deadline", step.Name, step.Index-1)
+			if backoff != nil && job.Got.UnixMilli()+slackMs < backoff.Int() {
+				s.report(FirmDeadlines, "has repeated %q before the end of its backoff", step.Name)
+			}
+		}
+	}
+}
+
+func (s *story) checkStalls() {
+	// mayFall reports whether a request may have taken effect between two times.
+	mayFall := func(op string, from, to time.Time) bool {
+		return slices.ContainsFunc(s.sent(op), func(r Request) bool {
+			return r.Verdict != Void && r.Sent.Before(to) && !r.precedes(from)
+		})
+	}
+	for _, stall := range s.views {
+		if stall.State != "stalled" {
+			continue
+		}
+		if !mayFall("fail", time.Time{}, stall.Got) {
+			s.report(TrueStalls, "has stalled without a failure: %s", stall.Reason)
+		}
+		for _, v := range s.views {
+			if v.Asked.After(stall.Got) && v.State != "stalled" && v.IsCancelled == stall.IsCancelled &&
+				!mayFall("retry", stall.Asked, v.Got) {
+				s.report(TrueStalls, "is %s without a retry", v.State)
 			}
 		}
 	}

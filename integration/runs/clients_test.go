@@ -30,6 +30,10 @@ func (q *queue) nextRequest(rng *rand.Rand) *runoracle.Request {
 	r := &runoracle.Request{Op: "signal", ID: q.recentID(rng), Data: uniqueData(rng), Sent: time.Now()}
 	if n := rng.IntN(100); n < 40 {
 		r.Op = "start"
+		if chance(rng, 25) {
+			r.DelayMs = 1 + rng.Int64N(timerMaxMs)
+			q.note("delayed start")
+		}
 	} else if n < 47 {
 		r.Op = "cancel"
 	}
@@ -45,14 +49,30 @@ func (q *queue) record(verdict runoracle.Verdict, all ...*runoracle.Request) {
 	})
 }
 
-func (q *queue) sendOverHTTP(rng *rand.Rand) {
-	r, verdict := q.nextRequest(rng), runoracle.Unknown
+func (q *queue) sendOverHTTP(rng *rand.Rand) { q.send(rng, q.nextRequest(rng)) }
+
+// retryStalled retries the runs that are listed as stalled.
+func (q *queue) retryStalled(rng *rand.Rand) {
+	var got struct{ Runs []runoracle.Run }
+	if q.call(q.t.Context(), q.anyBroker(rng), "GET /queues/{}/runs?state=stalled", nil, &got) != nil {
+		return // The next call finds them.
+	}
+	for _, r := range got.Runs {
+		q.look(r.ID, rng)
+		q.send(rng, &runoracle.Request{Op: "retry", ID: r.ID, Sent: time.Now()})
+		q.note("retry")
+	}
+}
+
+func (q *queue) send(rng *rand.Rand, r *runoracle.Request) {
+	verdict := runoracle.Unknown
 	_ = harness.Eventually(requestMax, func() error { // The verdict stays unknown if this fails.
 		result, err := q.change(q.anyBroker(rng), requestOf(r))
 		switch {
 		case err != nil:
 			return err
-		case result == "done" || result == "duplicate" || result == "ended" || result == "unknown" && r.Op == "cancel":
+		case result == "done" || result == "duplicate" || result == "ended",
+			result == "unknown" && r.Op == "cancel", result == "refused" && r.Op == "retry":
 			verdict = runoracle.Acknowledged
 			q.note("HTTP request")
 		default:
@@ -111,18 +131,18 @@ func (q *queue) look(id string, rng *rand.Rand) {
 	_, _ = q.read(q.anyBroker(rng), id) // A failed read says nothing.
 }
 
-// kafkaClient returns a function that calls send, with a new producer after each error.
+// kafkaClient returns a function that calls send, with a new producer after each error, and one that
+// closes the producer.
 func (q *queue) kafkaClient(
 	send func(context.Context, *rand.Rand, *kgo.Client) error, options ...kgo.Opt,
-) func(*rand.Rand) {
+) (_ func(*rand.Rand), discard func()) {
 	var c *kgo.Client
-	discard := func() {
+	discard = func() {
 		if c != nil {
 			c.Close()
 		}
 		c = nil
 	}
-	q.t.Cleanup(discard)
 	return func(rng *rand.Rand) {
 		var err error
 		if c == nil {
@@ -139,5 +159,5 @@ func (q *queue) kafkaClient(
 			q.t.Log("a producer is replaced:", err)
 			discard()
 		}
-	}
+	}, discard
 }

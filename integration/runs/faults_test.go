@@ -30,6 +30,9 @@ var (
 const (
 	// requestInterval limits each client's rate, so that the workers keep up.
 	requestInterval = 50 * time.Millisecond
+	retryInterval   = 200 * time.Millisecond
+	// commitsMin is the least work of a scenario.
+	commitsMin = 600
 	// commitsMax bounds the progress that is awaited between two faults.
 	commitsMax = 100
 	// commitsForCleaning fill several segments of each staging log.
@@ -37,61 +40,118 @@ const (
 	violationsMax      = 10
 )
 
-func TestRunsUnderFaults(t *testing.T) {
+// A scenario causes its faults in their order.
+type scenario struct {
+	faults []fault
+	// goesOn adds any faults until -runs.for is over.
+	goesOn bool
+}
+
+// In the first of these, an index is rebuilt from a cleaned log. In the second, the slow repair
+// comes last, so that the runs wait for it only once.
+var (
+	underFaults  = scenario{faults: []fault{cleaning, lostIndex, kill, frozenBroker}, goesOn: true}
+	underRepairs = scenario{faults: []fault{restore, purge}}
+)
+
+func TestRunsUnderFaults(t *testing.T) { underFaults.test(t) }
+
+func TestRunsAfterARestoreAndAPurge(t *testing.T) { underRepairs.test(t) }
+
+// Each attempt must run exactly once.
+func TestRunsWithoutFaults(t *testing.T) { scenario{}.test(t) }
+
+func (s scenario) test(t *testing.T) {
+	t.Parallel()
 	for seed := range seeds.First(*seedCount) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			for _, brokers := range []int{1, 3} {
 				t.Run(fmt.Sprint("brokers=", brokers), func(t *testing.T) {
 					t.Parallel()
-					newQueue(t, brokers).play(seed)
+					s.play(t, seed, brokers)
 				})
 			}
 		})
 	}
 }
 
-func (q *queue) play(seed uint64) {
-	q.history.HasFaults = true
+func (s scenario) play(t *testing.T, seed uint64, brokers int) {
+	lock := shortLock
+	if s.faults == nil {
+		lock = longLock
+	}
+	q := newQueue(t, brokers, lock)
+	q.rng, q.history.HasFaults = rand.New(rand.NewPCG(seed, 0)), s.faults != nil
 	q.shrinkSegments()
-	streams := uint64(0)
-	newRand := func() *rand.Rand {
-		streams++
-		return rand.New(rand.NewPCG(seed, streams))
+	if s.faults == nil && brokers > 1 {
+		q.cluster.AwaitPreferred()
 	}
-	load, stopLoad := context.WithCancel(q.t.Context())
-	work, stopWork := context.WithCancel(q.t.Context())
-	var clients, working sync.WaitGroup
+	q.startLoad()
 	defer func() {
-		stopLoad()
-		stopWork()
-		clients.Wait()
-		working.Wait()
-		q.t.Log("effects:", q.effects)
+		q.load.stop()
+		t.Log("effects:", q.effects)
 	}()
-	for range workers {
-		rng := newRand()
-		working.Go(func() {
-			for work.Err() == nil {
-				q.work(work, rng, load.Err() == nil)
-			}
-		})
-	}
-	for _, send := range []func(*rand.Rand){
-		q.sendOverHTTP, q.kafkaClient(q.sendOverKafka), q.kafkaClient(q.sendInTransaction, kgo.TransactionalID(topic)),
-		func(rng *rand.Rand) { q.look(q.recentID(rng), rng) },
+	q.disturb(s)
+	for _, effect := range []string{
+		"HTTP request", "Kafka batch", "committed transaction", "aborted transaction", "delayed start", "retry",
+		"later attempt", "cancellation of children", "signal during a turn", "commit of an old revision",
 	} {
-		rng := newRand()
-		clients.Go(func() {
-			for ticks := time.Tick(requestInterval); load.Err() == nil; <-ticks {
-				send(rng)
+		q.await(effect, 1)
+	}
+	q.await("commit", commitsMin)
+	q.settle()
+}
+
+// load is the clients, the workers, and an operator who retries stalled runs.
+type load struct {
+	began             time.Time
+	sending           context.Context
+	stopClients, stop func()
+}
+
+func (q *queue) startLoad() {
+	sending, stopSending := context.WithCancel(q.t.Context())
+	working, stopWorking := context.WithCancel(q.t.Context())
+	var clients, others sync.WaitGroup
+	plain, closePlain := q.kafkaClient(q.sendOverKafka)
+	transactional, closeTransactional := q.kafkaClient(q.sendInTransaction, kgo.TransactionalID(topic))
+	stopClients := func() {
+		stopSending()
+		clients.Wait()
+	}
+	q.load = &load{time.Now(), sending, stopClients, func() {
+		stopWorking()
+		stopClients()
+		others.Wait()
+		closePlain()
+		closeTransactional()
+	}}
+	repeat := func(ctx context.Context, group *sync.WaitGroup, interval time.Duration, do func(*rand.Rand)) {
+		rng := rand.New(rand.NewPCG(q.rng.Uint64(), 0))
+		group.Go(func() {
+			for ticks := time.Tick(interval); ctx.Err() == nil; <-ticks {
+				do(rng)
 			}
 		})
 	}
-	rng := newRand()
-	q.disturb(rng)
-	stopLoad()
-	clients.Wait()
-	q.must("judge the history", func() error { return q.judge(rng) })
+	for range workers {
+		repeat(working, &others, time.Millisecond, func(rng *rand.Rand) { q.work(working, rng) })
+	}
+	repeat(working, &others, retryInterval, q.retryStalled)
+	look := func(rng *rand.Rand) { q.look(q.recentID(rng), rng) }
+	for _, send := range []func(*rand.Rand){q.sendOverHTTP, plain, transactional, look} {
+		repeat(sending, &clients, requestInterval, send)
+	}
+}
+
+// settle ends the load, and requires a correct history once the runs are at rest.
+func (q *queue) settle() {
+	ended := time.Now()
+	q.load.stopClients()
+	q.must("judge the history", q.judge)
+	q.load.stop()
+	q.t.Logf("the load has lasted %s, and the runs have come to rest %s later",
+		ended.Sub(q.load.began).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond))
 }
 
 // shrinkSegments lets the brokers clean their staging logs under a light load.
@@ -111,13 +171,13 @@ func (q *queue) shrinkSegments() {
 	})
 }
 
-// disturb causes each fault once, and then any of them until the time is over.
-func (q *queue) disturb(rng *rand.Rand) {
+func (q *queue) disturb(sc scenario) {
+	rng := q.rng
 	end, s := time.Now().Add(*faultSpan), q.anyBroker(rng)
-	for i := 0; i < len(faults) || time.Now().Before(end); i++ {
-		f := faults[i%len(faults)]
-		if i >= len(faults) {
-			f, s = faults[rng.IntN(len(faults))], q.anyBroker(rng)
+	for i := 0; i < len(sc.faults) || sc.goesOn && time.Now().Before(end); i++ {
+		f := sc.faults[i%len(sc.faults)]
+		if i >= len(sc.faults) {
+			f, s = anyFault(rng), q.anyBroker(rng)
 		}
 		q.await("commit", q.count("commit")+1+rng.IntN(commitsMax))
 		// A restart renews the locks, so none would expire if all faults came in quick succession.
@@ -129,9 +189,6 @@ func (q *queue) disturb(rng *rand.Rand) {
 		}
 		f.cause(q, rng, s)
 		q.note(f.name)
-	}
-	for _, effect := range []string{"HTTP request", "Kafka batch", "committed transaction", "aborted transaction"} {
-		q.await(effect, 1)
 	}
 }
 
@@ -151,12 +208,22 @@ type fault struct {
 	hitsLeader bool
 }
 
-// The first round has these faults in their order, so that an index is rebuilt from a cleaned log.
-var faults = []fault{
-	{"cleaning", (*queue).clean, false},
-	{"lost index", (*queue).loseIndex, false},
-	{"kill", (*queue).kill, true},
-	{"frozen broker", (*queue).freeze, true},
+var (
+	cleaning     = fault{"cleaning", (*queue).clean, false}
+	lostIndex    = fault{"lost index", (*queue).loseIndex, false}
+	kill         = fault{"kill", (*queue).kill, true}
+	frozenBroker = fault{"frozen broker", (*queue).freeze, true}
+	restore      = fault{"restore", (*queue).restore, false}
+	purge        = fault{"purge", (*queue).purge, false}
+)
+
+// anyFault seldom chooses a restore or a purge, because the runs take long to recover from them.
+func anyFault(rng *rand.Rand) fault {
+	all := underFaults.faults
+	if chance(rng, 25) {
+		all = underRepairs.faults
+	}
+	return all[rng.IntN(len(all))]
 }
 
 // clean restarts all brokers in good order, because cleaning ends at the last checkpoint.
@@ -224,7 +291,7 @@ func (q *queue) awaitSuccessor(frozen int32) {
 }
 
 // judge reads all runs. It fails while some are at work, but a wrong response stays in the history.
-func (q *queue) judge(rng *rand.Rand) (err error) {
+func (q *queue) judge() (err error) {
 	final := map[string]*runoracle.Run{}
 	q.locked(func() {
 		for _, r := range q.history.Requests {
@@ -235,7 +302,7 @@ func (q *queue) judge(rng *rand.Rand) (err error) {
 		}
 	})
 	for id := range final {
-		final[id], err = q.read(q.anyBroker(rng), id)
+		final[id], err = q.read(q.anyBroker(q.rng), id)
 		if err != nil {
 			return err
 		}
@@ -245,6 +312,9 @@ func (q *queue) judge(rng *rand.Rand) (err error) {
 		q.history.Final = final
 		violations = runoracle.Judge(q.history)
 	})
+	if i := slices.IndexFunc(violations, runoracle.Violation.IsLasting); i >= 0 {
+		q.t.Fatal(violations[i])
+	}
 	for _, v := range violations[:min(len(violations), violationsMax)] {
 		err = errors.Join(err, v)
 	}

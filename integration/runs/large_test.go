@@ -15,7 +15,7 @@ import (
 func TestLargeDataReachesItsHome(t *testing.T) {
 	const dataBytes = 700_000
 	text := strings.Repeat("<&", dataBytes/2)
-	q := newQueue(t, 3)
+	q := newQueue(t, 3, shortLock)
 	producer, err := q.producer()
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,9 @@ const (
 	// requestMax is longer than a failover, and patience is longer than the two sweeps of a repair.
 	requestMax = 20 * time.Second
 	patience   = time.Minute
-	kafkaPause = 50 * time.Millisecond
+	// Short locks expire under frozen workers. Long ones outlast the pauses of a busy machine.
+	shortLock, longLock = "1s", "45s"
+	kafkaPause          = 50 * time.Millisecond
 )
 
 var serverFlags = []string{"--group-share-min-record-lock-duration", "1s", "--compaction-check-interval", "200ms"}
@@ -41,6 +43,11 @@ type queue struct {
 	cluster *harness.Cluster
 	client  http.Client
 
+	rng  *rand.Rand // of the test's goroutine
+	load *load
+	// turns lets a purge keep the workers from the jobs.
+	turns sync.RWMutex
+
 	mu      sync.Mutex
 	history runoracle.History
 	// frozen has the late commit of each run's frozen worker.
@@ -48,7 +55,7 @@ type queue struct {
 	effects map[string]int
 }
 
-func newQueue(t *testing.T, brokers int) *queue {
+func newQueue(t *testing.T, brokers int, lock string) *queue {
 	q := &queue{t: t, frozen: map[string]func(){}, effects: map[string]int{}}
 	q.client = http.Client{Timeout: requestMax, Transport: &http.Transport{MaxIdleConnsPerHost: workers}}
 	t.Cleanup(q.client.CloseIdleConnections)
@@ -60,7 +67,7 @@ func newQueue(t *testing.T, brokers int) *queue {
 	q.cluster.UpAll()
 	// The faults must not use up a job's attempts.
 	settings := object{
-		"name": topic, "workflows": true, "partitions": partitions, "lock": "1s", "backoff": "0s", "attempts": 25,
+		"name": topic, "workflows": true, "partitions": partitions, "lock": lock, "backoff": "0s", "attempts": 25,
 	}
 	q.must("create the queue", func() error {
 		return q.call(t.Context(), q.cluster.Brokers[0], "POST /queues", settings, nil)
@@ -164,10 +171,15 @@ func (q *queue) producer(more ...kgo.Opt) (*kgo.Client, error) {
 
 func recordOf(r *runoracle.Request, partition int32) *kgo.Record {
 	name := map[string]string{"start": "order", "signal": "paid", "cancel": "unwanted"}[r.Op]
-	return &kgo.Record{
+	record := &kgo.Record{
 		Partition: partition, Key: []byte(r.ID), Value: []byte(r.Data),
 		Headers: []kgo.RecordHeader{{Key: "chronos-run-" + r.Op, Value: []byte(name)}},
 	}
+	if r.DelayMs > 0 {
+		delay := kgo.RecordHeader{Key: "chronos-schedule-delay", Value: fmt.Append(nil, r.DelayMs, "ms")}
+		record.Headers = append(record.Headers, delay)
+	}
+	return record
 }
 
 func requestOf(r *runoracle.Request) object {
@@ -175,6 +187,9 @@ func requestOf(r *runoracle.Request) object {
 	switch r.Op {
 	case "start":
 		request["workflow"], request["data"] = "order", json.RawMessage(r.Data)
+		if r.DelayMs > 0 {
+			request["delay"] = fmt.Sprint(r.DelayMs, "ms")
+		}
 	case "signal":
 		request["name"], request["data"] = "paid", json.RawMessage(r.Data)
 		request["idempotency_key"] = strings.Trim(r.Data, `".`)

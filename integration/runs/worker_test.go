@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	workers       = 8
-	children      = 2
-	timerMaxMs    = 600
-	freezePercent = 2
+	workers     = 8
+	children    = 2
+	timerMaxMs  = 600
+	attemptsMax = 3
 	// paddingMax makes about half of the values too large for the index to have copies of them.
 	paddingMax = 512
 )
@@ -54,6 +54,8 @@ type commit struct {
 	step   *runoracle.Step
 }
 
+func (c commit) endsTurn() bool { return c.fields["suspend"] != nil || c.fields["end"] != nil }
+
 func outcome(c call, data json.RawMessage) commit {
 	values := []runoracle.Value{{Kind: "outcome", Call: c.kind, Name: c.name, Data: data}}
 	return commit{fields: object{"values": values}, values: values}
@@ -69,14 +71,38 @@ func step(rng *rand.Rand, s runoracle.Step) commit {
 	return c
 }
 
+// attempt runs a step, which may fail, or sleeps through its backoff.
+func attempt(rng *rand.Rand, r *runoracle.Run, name string) commit {
+	index := 1
+	for r.FindAt("failure", name, index) != nil {
+		index++
+	}
+	backoff := runoracle.Timer{Call: "step", Name: name, Index: index, AfterMs: 1 + rng.Int64N(timerMaxMs)}
+	if last := r.FindAt("deadline", name, index-1); last != nil && last.Int() > r.DueMs {
+		backoff.Index--
+		return suspension(backoff)
+	}
+	c := step(rng, runoracle.Step{Name: name, Index: index})
+	if index < attemptsMax && chance(rng, 15) {
+		c.values[0].Kind, c.values[0].Index, c.timers = "failure", index, []runoracle.Timer{backoff}
+		c.fields["suspend"] = object{"timers": c.timers}
+	}
+	return c
+}
+
 // replay is the code of all workflows.
 func replay(rng *rand.Rand, r *runoracle.Run) commit {
 	end := func(state string) commit {
 		return commit{fields: object{"end": object{"state": state, "data": r.Find("data", "").Data}}}
 	}
-	if r.IsCancelled && r.Find("outcome", "undo") == nil {
+	switch {
+	case r.IsCancelled && r.OpenChildren > 0 && chance(rng, 50): // Otherwise the end cancels them.
+		join := suspension()
+		join.fields["cancel_children"] = true
+		return join
+	case r.IsCancelled && r.Find("outcome", "undo") == nil:
 		return step(rng, runoracle.Step{Name: "undo", IsCompensation: true})
-	} else if r.IsCancelled {
+	case r.IsCancelled:
 		return end("cancelled")
 	}
 	for _, c := range workflows[r.Workflow] {
@@ -91,7 +117,7 @@ func perform(rng *rand.Rand, r *runoracle.Run, c call) commit {
 	signals, deadline := r.All("signal"), r.Find("deadline", c.name)
 	switch {
 	case c.kind == "step":
-		return step(rng, runoracle.Step{Name: c.name})
+		return attempt(rng, r, c.name)
 	case c.kind == "map" && r.Find("children", c.name) == nil:
 		var data []json.RawMessage
 		for range children {
@@ -99,6 +125,7 @@ func perform(rng *rand.Rand, r *runoracle.Run, c call) commit {
 		}
 		next := suspension()
 		next.fields["children"] = []object{{"name": c.name, "workflow": "item", "data": data}}
+		next.fields["cancel_children"] = chance(rng, 20)
 		return next
 	case c.kind == "map" && r.OpenChildren == 0:
 		return outcome(c, null)
@@ -120,7 +147,9 @@ type job struct {
 }
 
 // work takes one turn, if there is a job.
-func (q *queue) work(ctx context.Context, rng *rand.Rand, mayFreeze bool) {
+func (q *queue) work(ctx context.Context, rng *rand.Rand) {
+	q.turns.RLock()
+	defer q.turns.RUnlock()
 	var got struct{ Jobs []job }
 	var asked time.Time
 	_ = harness.Eventually(requestMax, func() error { // The caller tries again.
@@ -146,19 +175,27 @@ func (q *queue) work(ctx context.Context, rng *rand.Rand, mayFreeze bool) {
 			thaw()
 			thaw = func() {}
 		}
-		q.takeTurn(ctx, rng, j, view, mayFreeze)
+		q.takeTurn(ctx, rng, j, view)
 		thaw()
 	}
 }
 
-func (q *queue) takeTurn(ctx context.Context, rng *rand.Rand, j job, view *runoracle.View, mayFreeze bool) {
+func (q *queue) takeTurn(ctx context.Context, rng *rand.Rand, j job, view *runoracle.View) {
 	j.Run.Values = slices.Clone(j.Run.Values)
 	for {
+		if q.isMischievous(rng, 1) {
+			q.fail(ctx, rng, &j)
+			return
+		}
 		c := replay(rng, &j.Run)
 		if c.step != nil {
 			q.locked(func() { view.Steps = append(view.Steps, *c.step) })
 		}
-		if mayFreeze && chance(rng, freezePercent) {
+		if q.isMischievous(rng, 5) { // The job lacks this signal.
+			q.send(rng, &runoracle.Request{Op: "signal", ID: view.ID, Data: uniqueData(rng), Sent: time.Now()})
+			q.note("signal during a turn")
+		}
+		if q.history.HasFaults && q.isMischievous(rng, 2) {
 			s := q.anyBroker(rng)
 			q.locked(func() {
 				q.frozen[view.ID] = func() {
@@ -169,37 +206,61 @@ func (q *queue) takeTurn(ctx context.Context, rng *rand.Rand, j job, view *runor
 			})
 			return
 		}
-		revision := j.Run.Revision
+		before := j
 		_ = harness.Eventually(requestMax, func() error { // The lock expires if this fails.
 			if err := q.commit(ctx, q.anyBroker(rng), &j, view, c); ctx.Err() == nil {
 				return err
 			}
 			return nil
 		})
-		if j.Run.Revision == revision { // The deferral fails if the lock is lost too.
+		if j.Run.Revision == before.Run.Revision { // The deferral fails if the lock is lost too.
 			_ = q.call(ctx, q.anyBroker(rng), "POST /shares/{}/defer", object{"receipt": j.Receipt, "in": "1ms"}, nil)
 			return
 		}
-		if c.values == nil {
+		if c.endsTurn() {
 			return
+		}
+		if q.isMischievous(rng, 5) { // Like a commit whose lock was checked before it expired.
+			_ = q.commit(ctx, q.anyBroker(rng), &before, view, outcome(call{"step", "other branch"}, null))
+			q.note("commit of an old revision")
 		}
 		j.Run.Values = append(j.Run.Values, c.values...)
 	}
+}
+
+// isMischievous is false once the load has ended, so that the runs come to rest.
+func (q *queue) isMischievous(rng *rand.Rand, percent int) bool {
+	return chance(rng, percent) && q.load.sending.Err() == nil
+}
+
+// fail stalls the run. The job returns if the request is lost.
+func (q *queue) fail(ctx context.Context, rng *rand.Rand, j *job) {
+	q.record(runoracle.Unknown, &runoracle.Request{Op: "fail", ID: j.Run.ID, Sent: time.Now()})
+	_ = q.call(ctx, q.anyBroker(rng), "POST /shares/{}/fail", object{"receipt": j.Receipt, "final": true}, nil)
 }
 
 // commit changes the job's revision if the commit is stored.
 func (q *queue) commit(ctx context.Context, s *harness.Server, j *job, view *runoracle.View, c commit) error {
 	c.fields["receipt"], c.fields["id"] = j.Receipt, j.Run.ID
 	c.fields["revision"], c.fields["inputs"] = j.Run.Revision, j.Run.Inputs
-	seen := runoracle.Commit{Job: view, Values: c.values, Timers: c.timers, Sent: time.Now()}
+	seen := runoracle.Commit{
+		Job: view, Values: c.values, Timers: c.timers, Revision: j.Run.Revision, Sent: time.Now(),
+		Suspends: c.fields["suspend"] != nil, CancelsChildren: c.fields["cancel_children"] == true,
+	}
 	var got results
 	err := q.call(ctx, s, "POST /shares/{}/commit", object{"commits": []object{c.fields}}, &got)
 	seen.Answered = time.Now()
 	if err == nil {
 		switch r := got.Results[0]; r.Result {
 		case "done":
-			seen.IsAcknowledged, j.Run.Revision = true, r.Revision
+			seen.IsAcknowledged, seen.NewRevision, j.Run.Revision = true, r.Revision, r.Revision
 			q.note("commit")
+			if seen.CancelsChildren {
+				q.note("cancellation of children")
+			}
+			if c.step != nil && c.step.Index > 1 {
+				q.note("later attempt")
+			}
 		case "lost":
 			q.note("lost commit")
 		default:

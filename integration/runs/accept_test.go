@@ -1,0 +1,38 @@
+package runs
+
+import (
+	"errors"
+	"testing"
+)
+
+// A job that is accepted before its commit is stored would leave the run to the sweep.
+func TestUnstoredCommitKeepsItsJob(t *testing.T) {
+	t.Parallel()
+	q := newQueue(t, 1, longLock)
+	s := q.cluster.Brokers[0]
+	q.must("start a run", func() error {
+		_, err := q.change(s, object{"op": "start", "id": "a", "workflow": "order"})
+		return err
+	})
+	var got struct{ Jobs []job }
+	q.must("receive its job", func() error {
+		err := q.call(t.Context(), s, "POST /shares/{}/receive", object{"runs": true, "wait": "1s"}, &got)
+		if err == nil && len(got.Jobs) == 0 {
+			return errors.New("there is none")
+		}
+		return err
+	})
+	j := got.Jobs[0]
+	for _, c := range []struct {
+		afterMs int64
+		want    string
+	}{{1 << 42, "invalid"}, {1, "done"}} {
+		timers := []object{{"call": "sleep", "name": "nap", "after_ms": c.afterMs}}
+		commit := object{"receipt": j.Receipt, "id": "a", "revision": j.Run.Revision, "suspend": object{"timers": timers}}
+		var stored results
+		err := q.call(t.Context(), s, "POST /shares/{}/commit", object{"commits": []object{commit}}, &stored)
+		if err != nil || stored.Results[0].Result != c.want {
+			t.Fatalf("a sleep of %d ms has got %+v, %v; want %s", c.afterMs, stored, err, c.want)
+		}
+	}
+}
