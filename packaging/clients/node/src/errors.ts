@@ -52,6 +52,11 @@ export class UnavailableError extends ChronosError {
   override name = 'UnavailableError';
 }
 
+/** The run has not ended within the timeout of `result`. It goes on. */
+export class TimeoutError extends ChronosError {
+  override name = 'TimeoutError';
+}
+
 /** A handler has ignored the end of its time limit. Only the end of the process can stop it. */
 export class StuckError extends ChronosError {
   override name = 'StuckError';
@@ -93,7 +98,7 @@ export function responseError(
   if (status === 403) return new AuthError(text, details);
   if (status === 404) {
     const name = QUEUE_IN_PATH.exec(path)?.[0].replaceAll('+', ' ');
-    const missing = name ? `there is no queue ${decodeURIComponent(name)}` : text;
+    const missing = name ? `there is no queue ${decodeURIComponent(name)}` : text.split(';')[0];
     return new NotFoundError(
       `${missing}; check the name, or create the queue with declare()`,
       details,

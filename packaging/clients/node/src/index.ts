@@ -8,6 +8,7 @@ export {
   InvalidError,
   NotFoundError,
   StuckError,
+  TimeoutError,
   UnavailableError,
 } from './errors.js';
 export type { Around, HandleOptions, Handling } from './handling.js';
@@ -27,6 +28,13 @@ export type { JobState, JobStatus } from './status.js';
 export type { ClientOptions } from './transport.js';
 export type { Worker, WorkerOptions } from './worker.js';
 export { ChildError, RunCancelled, RunFailed, StepError, workflow } from './workflow.js';
-export type { EndState, Run, Signal, Step, StepOptions, Workflow } from './workflow.js';
+export type { EndState, Run, Signal, Step, StepOptions, Stored, Workflow } from './workflow.js';
 export { Workflows } from './workflows.js';
-export type { RunState, RunStatus, StartOptions, WorkflowSettings } from './workflows.js';
+export type {
+  RunOutcome,
+  RunState,
+  RunStatus,
+  SignalOptions,
+  StartOptions,
+  WorkflowSettings,
+} from './workflows.js';

@@ -142,6 +142,8 @@ export class Attempt<T = unknown> implements Job<T> {
   isSettled = false;
   /** A run should begin no further step. */
   isWorkerClosing = false;
+  /** Is much cheaper than a listener of `signal`. */
+  onStop?: () => void;
   readonly #received: Received;
   #abort?: AbortController;
   #parsed?: { data: T };
@@ -190,6 +192,7 @@ export class Attempt<T = unknown> implements Job<T> {
   stop(kind: Stop, why: string): void {
     if (!this.#stop || STOPS.indexOf(kind) > STOPS.indexOf(this.#stop)) this.#stop = kind;
     (this.#abort ??= new AbortController()).abort(new Error(`${this} must stop: ${why}`));
+    this.onStop?.();
   }
 
   toString(): string {

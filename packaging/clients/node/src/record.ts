@@ -87,7 +87,8 @@ const DURATIONS = new Set(
 ).add('retention');
 
 const TIMES = new Set(['at', 'deadline', 'start', 'until']);
-const PLAIN_DURATION = /^(?=.)(\d+w)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?(\d+ms)?$|^\d+\.\d+(w|d|h|m|s)$/;
+export const PLAIN_DURATION =
+  /^(?=.)(\d+w)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?(\d+ms)?$|^\d+\.\d+(w|d|h|m|s)$/;
 const ISO_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
 /** A delay of this size is a Unix time. */
 const DELAY_MAX_MS = 1e12;
@@ -113,15 +114,20 @@ export function durationMs(name: string, duration: Duration): number {
 /** JSON.stringify escapes a surrogate only if it has no partner. */
 const LONE_SURROGATE = /(?<!\\)(?:\\\\)*\\ud[89a-f]/;
 
+const VALUE_BYTES_MAX = 1 << 20;
+
+export function checkSize(name: string, json: string, bytesMax = VALUE_BYTES_MAX): void {
+  const bytes = Buffer.byteLength(json);
+  if (bytes <= bytesMax) return;
+  const advice = 'store it elsewhere, and pass its name';
+  throw new InvalidError(`${name} has ${bytes} bytes, and the limit is ${bytesMax}; ${advice}`);
+}
+
 /** Encodes a value of a run, with null for undefined. */
-export function jsonOf(name: string, value: unknown = null, bytesMax = 1 << 20): string {
+export function jsonOf(name: string, value: unknown = null, bytesMax = VALUE_BYTES_MAX): string {
   checkValue(name, value);
   const json = JSON.stringify(value);
-  const bytes = Buffer.byteLength(json);
-  if (bytes > bytesMax) {
-    const advice = 'store it elsewhere, and pass its name';
-    throw new InvalidError(`${name} has ${bytes} bytes, and the limit is ${bytesMax}; ${advice}`);
-  }
+  checkSize(name, json, bytesMax);
   if (LONE_SURROGATE.test(json)) {
     throw new InvalidError(`${name} has half of a surrogate pair; call toWellFormed on its text`);
   }

@@ -120,7 +120,7 @@ export class Runner {
     this.#isPollNext = false;
     const sentAt = now();
     const body = this.#group.hasRuns ? '{"runs":true}' : '{}';
-    const request = { path: `${this.#path}/receive`, body };
+    const request = { path: `${this.#path}/receive`, body, hasRuns: this.#group.hasRuns };
     const polled = await this.#transport.call<Polled>(request);
     const [job] = polled.jobs;
     if (!job) return 0;
@@ -185,7 +185,8 @@ export class Runner {
     let polled: Polled;
     try {
       const limitMs = waitMs + ATTEMPT_MS;
-      const request = { path: `${this.#path}/receive`, body, limitMs, abort: closing };
+      const { hasRuns } = this.#group;
+      const request = { path: `${this.#path}/receive`, body, limitMs, abort: closing, hasRuns };
       polled = await this.#transport.attempt<Polled>(request);
     } catch (error) {
       void this.#report('complete', carried);

@@ -15,6 +15,7 @@ import {
 } from './errors.js';
 import { speaksKafka } from './kafka.js';
 import { patientLookup } from './lookup.js';
+import { parseExactly } from './value.js';
 import { type Latch, checkNextTick, clearTimeout, now, pause, setTimeout } from './waiting.js';
 
 export interface ClientOptions {
@@ -44,6 +45,8 @@ export interface Request {
   /** The time for one attempt. */
   limitMs?: number;
   abort?: Latch | undefined;
+  /** The response has an application's values, whose numbers must not be rounded. */
+  hasRuns?: boolean;
 }
 
 /** A broker that takes longer than this is left for the next one. */
@@ -130,9 +133,9 @@ async function fetchToken(
   return bearer(await Promise.race([returned, late]).finally(() => clearTimeout(timer)));
 }
 
-function parseJson(text: string): unknown {
+function parseJson(text: string, hasRuns = false): unknown {
   try {
-    return JSON.parse(text);
+    return hasRuns ? parseExactly(text) : JSON.parse(text);
   } catch {
     return undefined;
   }
@@ -311,7 +314,7 @@ export class Transport {
         response.on('end', () => {
           cleanUp(); // Another request may get the socket now.
           const text = (chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks)).toString();
-          const [status, parsed] = [response.statusCode ?? 0, parseJson(text)];
+          const [status, parsed] = [response.statusCode ?? 0, parseJson(text, request.hasRuns)];
           if (isSuccess(path, status, parsed)) resolve(parsed);
           else reject(responseError(url, path, status, parsed, response.headers['retry-after']));
         });

@@ -4,7 +4,8 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { type Batcher, ENTRIES_MAX, type Part, countFitting } from './batcher.js';
 import { InvalidError, UnavailableError, checkNames } from './errors.js';
 import { type Attempt, Defer, FinalError, RetryError, reasonOf } from './job.js';
-import { type Duration, durationMs, jsonOf } from './record.js';
+import { type Duration, PLAIN_DURATION, checkSize, durationMs, jsonOf } from './record.js';
+import { describeKept } from './value.js';
 import { nextTurn } from './waiting.js';
 import {
   ChildError,
@@ -25,7 +26,7 @@ type Outcome = { value?: unknown; error?: string; signal?: number; cancelled?: b
 type Timer = { call: Call; name: string; index: number; after_ms: number };
 type Unsent = Part & { field: 'values' | 'children' };
 
-interface Value {
+export interface Value {
   kind: string;
   call?: Call;
   name?: string;
@@ -61,6 +62,7 @@ const PROGRESS_BYTES_MAX = 1024;
 const ERROR_CHARACTERS_MAX = 4096;
 /** Leaves room for the run's result in a request of 4 MiB. */
 const COMMIT_BYTES_MAX = 2 << 20;
+const CANCELLED = '{"cancelled":true}';
 const STEP_OPTIONS = ['attempts', 'backoff', 'backoffFactor', 'backoffMax', 'backoffJitter'];
 
 /** The turn in whose step the caller is. */
@@ -68,6 +70,33 @@ const stepOwner = new AsyncLocalStorage<Turn>();
 
 const never = () => new Promise<never>(() => {});
 const keyOf = (kind: string, call = '', name = '', index = 0) => `${kind}/${call}/${index}/${name}`;
+
+const titleOf = (call: Call, name?: string) => `${call} ${JSON.stringify(name)}`;
+
+/** Fails the run like a job, if another language has stored a number that JavaScript would round. */
+function exact<T>(name: string, value: T): T {
+  const rounding = describeKept(name, value);
+  if (rounding) throw new FinalError(rounding);
+  return value;
+}
+
+function waitMs(name: string, duration: Duration): number {
+  if (typeof duration !== 'number' || !(duration < 0)) return durationMs(name, duration);
+  throw new InvalidError(`${name} is ${duration}; give a duration from 0`);
+}
+
+/**
+ * Returns the call that a cancelled run had reached. A deploy has added any new step before it. Such
+ * a step is spared, because it may be outside the code that compensates.
+ */
+function positionOf(values: Value[]): string | undefined {
+  const cancellation = values.findIndex(({ kind }) => kind === 'cancellation');
+  if (cancellation < 0) return undefined;
+  const value =
+    values.find(({ kind, data }) => kind === 'outcome' && (data as Outcome).cancelled) ??
+    values.slice(0, cancellation).findLast(({ call }) => call);
+  return value && titleOf(value.call!, value.name);
+}
 
 function textOf(thrown: unknown): string {
   const text = thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : reasonOf(thrown);
@@ -95,6 +124,22 @@ function rulesOf(options: StepOptions, defaults: Retry) {
   return { attempts, backoffMs };
 }
 
+/** Creates the job's signal only for a step that reads it. */
+class StepAttempt implements Step {
+  readonly #job: Attempt;
+
+  constructor(
+    readonly attempt: number,
+    job: Attempt,
+  ) {
+    this.#job = job;
+  }
+
+  get signal(): AbortSignal {
+    return this.#job.signal;
+  }
+}
+
 /**
  * The workflow's calls only note what they need. The loop in `play` alone commits, lets steps begin
  * and ends the turn, so a run has one commit in flight. A call that must wait never resolves.
@@ -116,7 +161,11 @@ export class Turn {
   readonly #failures: Unsent[] = [];
   /** Each lets a step begin. */
   readonly #ready: (() => void)[] = [];
-  #running = 0;
+  /** The concurrent steps with stored outcomes, which return in the order of their sequences. */
+  readonly #replayed: { sequence: number; resume: () => void }[] = [];
+  readonly #running = new Set<Promise<unknown>>();
+  /** Is cleared when the replay reaches it. */
+  #position?: string;
   #revision: string;
   #progress?: string;
   #storedProgress?: string;
@@ -138,28 +187,32 @@ export class Turn {
     const run = (this.#run = job.received.run!);
     this.#revision = run.revision;
     this.#isCancelled = run.cancelled ?? false;
+    this.#position = positionOf(run.values);
     this.#progress = this.#storedProgress = JSON.stringify(run.progress);
     for (const value of run.values) {
       if (value.kind === 'signal') this.#signals.push(value);
       else this.#stored.set(keyOf(value.kind, value.call, value.name, value.index), value);
       if (value.kind !== 'outcome') continue;
-      const { signal, cancelled } = value.data as Outcome;
+      const { signal } = value.data as Outcome;
       if (signal !== undefined) this.#consumed.add(signal);
-      if (cancelled) this.#hasRaisedCancellation = true;
     }
   }
 
   /** Never settles while a step runs, because that needs the job's slot and lock. */
   async play(): Promise<void> {
     const job = this.#job;
-    job.signal.addEventListener('abort', () => this.#wake());
+    job.onStop = () => this.#wake();
     void this.#callWorkflow();
     for (;;) {
       await nextTurn(); // The workflow goes as far as it can.
+      if (this.#replayed.length > 0) {
+        this.#replayed.shift()!.resume();
+        continue;
+      }
       const isHalted = job.stopped || job.isSettled || this.#fault;
       const isDone = this.#end || (this.#timers && this.#ready.length === 0);
       const isUnwanted = job.isWorkerClosing && this.#ready.length > 0;
-      if (this.#running === 0 && (isHalted || isDone || isUnwanted)) break;
+      if (this.#running.size === 0 && (isHalted || isDone || isUnwanted)) break;
       if (this.#hasNews()) await this.#flush();
       else if (this.#ready.length > 0 && !isHalted && !isDone && !isUnwanted) {
         for (const begin of this.#ready.splice(0)) begin();
@@ -183,9 +236,15 @@ export class Turn {
 
   async #callWorkflow(): Promise<void> {
     const { id, version } = this.#run;
+    const data = this.#find('data')?.data;
+    let isChecked = false;
     const run: Run = {
       id,
-      data: this.#find('data')?.data,
+      get data() {
+        if (!isChecked) exact('run.data', data);
+        isChecked = true;
+        return data;
+      },
       version: version || this.#workflow.version,
       step: (name, fn, options = {}) =>
         this.#call('step', name, () => this.#step(name, fn, options)),
@@ -204,6 +263,12 @@ export class Turn {
       const result = await this.#workflow.fn(run as Run<never>);
       const [open] = this.#open;
       if (open && !this.#hasThrown) throw new InvalidError(`the workflow has not awaited ${open}`);
+      if (this.#position && this.#mustCancel()) {
+        this.#log(
+          `run "${id}" ends as cancelled without compensation, because ${this.#position} is gone`,
+        );
+        throw new RunCancelled();
+      }
       this.#end = `{"state":"completed","data":${jsonOf('the result', result)}}`;
     } catch (error) {
       if (error instanceof RunCancelled) {
@@ -218,7 +283,7 @@ export class Turn {
   }
 
   #call<R>(call: Call, name: string, body: () => Promise<unknown>): Promise<R> {
-    const title = `${call} ${JSON.stringify(name)}`;
+    const title = titleOf(call, name);
     const isNested = stepOwner.getStore() === this;
     const promise = (async () => {
       if (!isNested && (this.#isOver || this.#fault)) return never();
@@ -226,11 +291,13 @@ export class Turn {
         if (isNested) throw new InvalidError(`${title} is inside a step; calls do not nest`);
         checkName(`the name of a ${call}`, name);
         this.#enter(call, title);
-        if (this.#outcome(call, name)?.cancelled) throw new RunCancelled();
+        if (call !== 'step' && this.#outcome(call, name)?.cancelled) this.#raiseCancellation();
         return await body();
       } catch (error) {
         this.#hasThrown = true;
-        if (![StepError, ChildError, RunCancelled].some((Kind) => error instanceof Kind)) {
+        if (
+          ![StepError, ChildError, RunCancelled, FinalError].some((Kind) => error instanceof Kind)
+        ) {
           this.#fault ??= { error };
         }
         throw error;
@@ -250,10 +317,14 @@ export class Turn {
     const [other] = this.#open;
     const isBesideSteps = other?.startsWith('step') && (call === 'step' || this.#hasThrown);
     if (other && !isBesideSteps) {
-      throw new InvalidError(`${title} is beside ${other}; only steps may run concurrently`);
+      throw new InvalidError(
+        `${title} began before ${other} had ended, and only steps may run concurrently; ` +
+          'await one after the other, or make them children of one map',
+      );
     }
     this.#called.add(title);
     this.#open.add(title);
+    if (title === this.#position) this.#position = undefined;
   }
 
   #find(kind: string, call?: Call, name?: string, index?: number): Value | undefined {
@@ -287,23 +358,53 @@ export class Turn {
 
   #checkCancellation(call: Call, name: string): void {
     if (!this.#mustCancel()) return;
-    // The other steps of a Promise.all get it too, or they would run beside the compensation.
-    void Promise.resolve().then(() => (this.#hasRaisedCancellation = true));
-    this.#store(call, name, '{"cancelled":true}');
+    this.#store(call, name, CANCELLED);
+    this.#raiseCancellation();
+  }
+
+  #raiseCancellation(): never {
+    this.#hasRaisedCancellation = true;
     throw new RunCancelled();
+  }
+
+  /** Resolves when the replay has gone as far as it can, and all earlier outcomes are committed. */
+  #whenReady(): Promise<void> {
+    return new Promise((begin) => (this.#ready.push(begin), this.#wake()));
   }
 
   async #step(name: string, fn: (step: Step) => unknown, options: StepOptions): Promise<unknown> {
     if (typeof fn !== 'function') throw new InvalidError(`step "${name}" needs a function`);
-    const { value, error } = this.#outcome('step', name) ?? (await this.#try(name, fn, options));
-    if (error !== undefined) throw new StepError(name, error);
-    return value;
+    const stored = this.#find('outcome', 'step', name);
+    const outcome = await (stored ? this.#replay(stored) : this.#try(name, fn, options));
+    if (outcome.cancelled) {
+      // Its siblings get the cancellation too, or end, before any compensation begins.
+      await this.#whenReady();
+      do await Promise.allSettled(this.#running);
+      while (this.#running.size > 0);
+      this.#raiseCancellation();
+    }
+    if (outcome.error !== undefined) throw new StepError(name, outcome.error);
+    return exact(`the result of step "${name}"`, outcome.value);
+  }
+
+  async #replay({ sequence, data }: Value): Promise<Outcome> {
+    await Promise.resolve(); // Its siblings begin meanwhile.
+    if (this.#open.size > 1) {
+      const { promise, resolve: resume } = Promise.withResolvers<void>();
+      const index = this.#replayed.findLastIndex((other) => other.sequence < sequence) + 1;
+      this.#replayed.splice(index, 0, { sequence, resume });
+      this.#wake();
+      await promise;
+    }
+    return data as Outcome;
   }
 
   async #try(name: string, fn: (step: Step) => unknown, options: StepOptions): Promise<Outcome> {
     const job = this.#job;
     const { attempts, backoffMs } = rulesOf(options, job.received.retry!);
-    this.#checkCancellation('step', name);
+    const mustCancel = () => this.#mustCancel() && !this.#position;
+    if (this.#position) await this.#whenReady(); // It may be a concurrent step.
+    if (mustCancel()) return this.#store('step', name, CANCELLED);
     let [index, attempt] = [0, 1];
     for (let failure; (failure = this.#find('failure', 'step', name, index + 1)); index++) {
       if (!(failure.data as { deferred?: boolean }).deferred) attempt++;
@@ -311,21 +412,17 @@ export class Turn {
     if (index > 0 && !this.#hasPassed('step', name, index)) {
       return this.#suspend({ call: 'step', name, index, after_ms: backoffMs(attempt - 1) });
     }
-    await new Promise<void>((begin) => (this.#ready.push(begin), this.#wake()));
-    this.#checkCancellation('step', name); // A commit may have reported it meanwhile.
-    this.#running++;
-    const [ended] = await Promise.allSettled([
-      stepOwner.run(this, async () => fn({ attempt, signal: job.signal })),
-    ]);
-    this.#running--;
+    await this.#whenReady();
+    if (mustCancel()) return this.#store('step', name, CANCELLED); // A commit has reported it.
+    const running = stepOwner.run(this, async () => fn(new StepAttempt(attempt, job)));
+    this.#running.add(running);
+    const [ended] = await Promise.allSettled([running]);
+    this.#running.delete(running);
     this.#wake();
     // After its signal, a step may have returned with half of its work done.
     if (job.stopped || (this.#fault && ended.status === 'rejected')) return never();
     try {
-      if (ended.status === 'fulfilled') {
-        const value = jsonOf('the result', ended.value, (1 << 20) - '{"value":}'.length);
-        return this.#store('step', name, `{"value":${value}}`);
-      }
+      if (ended.status === 'fulfilled') return this.#storeResult(name, ended.value);
       const error: unknown = ended.reason;
       const isDeferred = error instanceof Defer;
       if (!isDeferred) {
@@ -345,10 +442,24 @@ export class Turn {
     }
   }
 
+  #storeResult(name: string, value: unknown): Outcome | Promise<never> {
+    const what = `the result of step "${name}"`;
+    let json: string;
+    try {
+      json = `{"value":${jsonOf(what, value, Infinity)}}`;
+    } catch (bug) {
+      // Each further attempt would repeat the step's effect.
+      this.#fault ??= { error: new FinalError((bug as Error).message) };
+      return never();
+    }
+    checkSize(what, json);
+    return this.#store('step', name, json);
+  }
+
   async #sleep(name: string, duration: Duration): Promise<void> {
     if (this.#outcome('sleep', name)) return;
     this.#checkCancellation('sleep', name);
-    const after_ms = durationMs(`the duration of sleep "${name}"`, duration);
+    const after_ms = waitMs(`the duration of sleep "${name}"`, duration);
     if (this.#hasPassed('sleep', name)) this.#store('sleep', name, '{}');
     else await this.#suspend({ call: 'sleep', name, index: 0, after_ms });
   }
@@ -363,7 +474,17 @@ export class Turn {
     if (names.length === 0) throw new InvalidError(`wait "${name}" needs the name of a signal`);
     for (const one of names) checkName(`the signal of wait "${name}"`, one);
     const { timeout = 'forever' } = options;
-    const after_ms = timeout === 'forever' ? undefined : durationMs('timeout', timeout);
+    const after_ms = timeout === 'forever' ? undefined : waitMs('timeout', timeout);
+    if (
+      options.timeout === undefined &&
+      typeof signals === 'string' &&
+      PLAIN_DURATION.test(signals)
+    ) {
+      const right = `wait("${name}", "${name}", { timeout: "${signals}" })`;
+      throw new InvalidError(
+        `wait "${name}" has "${signals}" as its signal's name; write ${right}`,
+      );
+    }
     let outcome = this.#outcome('wait', name);
     if (!outcome) {
       const isFree = (one: Value) => names.includes(one.name!) && !this.#consumed.has(one.sequence);
@@ -379,7 +500,7 @@ export class Turn {
       outcome = this.#store('wait', name, JSON.stringify({ signal }));
     }
     const signal = this.#signals.find(({ sequence }) => sequence === outcome.signal);
-    return signal && { name: signal.name!, data: signal.data };
+    return signal && { name: signal.name!, data: exact(`the data of wait "${name}"`, signal.data) };
   }
 
   async #map(name: string, child: Workflow | string, items: Iterable<unknown>): Promise<unknown[]> {
@@ -398,6 +519,7 @@ export class Turn {
       this.#store('map', name, '{}');
     }
     const results = ends.map((end) => ({ state: end!.state!, data: end!.data }));
+    exact(`the results of map "${name}"`, results);
     if (results.some(({ state }) => state !== 'completed')) throw new ChildError(name, results);
     return results.map(({ data }) => data);
   }

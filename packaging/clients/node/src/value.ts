@@ -118,6 +118,34 @@ export function describeRounding(name: string, json: string): string | undefined
   return undefined;
 }
 
+/** TypeScript's library lacks these parts of Node.js's JSON. */
+const SourceJson = JSON as unknown as {
+  parse(
+    text: string,
+    reviver: (key: string, value: unknown, context: { source: string }) => unknown,
+  ): unknown;
+  rawJSON(text: string): object;
+  isRawJSON(value: unknown): boolean;
+};
+
+/** Keeps the text of each number that JavaScript would change, for `describeKept`. */
+export function parseExactly(json: string): unknown {
+  if (!LONG_NUMBER.test(json)) return JSON.parse(json);
+  return SourceJson.parse(json, (_, value, { source }) =>
+    typeof value === 'number' && isRounded(source) ? SourceJson.rawJSON(source) : value,
+  );
+}
+
+/** Is `describeRounding` for a part of what `parseExactly` has returned. */
+export function describeKept(name: string, value: unknown): string | undefined {
+  const hasKept = (part: unknown): boolean =>
+    typeof part === 'object' &&
+    part !== null &&
+    (SourceJson.isRawJSON(part) || Object.values(part).some(hasKept));
+  const rounding = hasKept(value) ? describeRounding(name, JSON.stringify(value)) : undefined;
+  return rounding && `${rounding}; store it as a string`;
+}
+
 /** An integer must keep its digits. A fraction is an approximation in the first place. */
 function isRounded(token: string): boolean {
   const number = Number(token);

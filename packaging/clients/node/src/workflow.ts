@@ -22,12 +22,21 @@ export interface Signal<T = unknown> {
   data: T;
 }
 
+/** What JSON makes of a value: a Date becomes a string, and undefined becomes null. */
+export type Stored<T> = unknown extends T ? T : T extends void ? null : StoredPart<T>;
+
+type StoredPart<T> = T extends { toJSON(): infer J }
+  ? J
+  : T extends string | number | boolean
+    ? T
+    : { [K in keyof T]: unknown extends T[K] ? T[K] : StoredPart<T[K]> };
+
 export type EndState = 'completed' | 'failed' | 'cancelled' | 'terminated';
 
 /**
  * One execution of a workflow. Each turn calls the function from its start, and a call with a stored
- * outcome returns at once. Other code may therefore depend only on those outcomes and on `data`, and
- * not on the order in which concurrent steps end. Each call needs a name of its own.
+ * outcome returns at once. Other code may therefore depend only on those outcomes and on `data`.
+ * Concurrent steps end in the same order in each turn. Each call needs a name of its own.
  */
 export interface Run<T = unknown> {
   readonly id: string;
@@ -38,7 +47,7 @@ export interface Run<T = unknown> {
    * Stores the function's result as JSON, with null for undefined, and returns the stored form. A
    * step can run twice after a fault. Steps may run concurrently, but not beside other calls.
    */
-  step<R>(name: string, fn: (step: Step) => R, options?: StepOptions): Promise<Awaited<R>>;
+  step<R>(name: string, fn: (step: Step) => R, options?: StepOptions): Promise<Stored<Awaited<R>>>;
   sleep(name: string, duration: Duration): Promise<void>;
   /** Consumes the oldest signal with one of the names, or returns undefined at the timeout. */
   wait<S = unknown>(
@@ -47,9 +56,9 @@ export interface Run<T = unknown> {
     options?: { timeout?: Duration | undefined },
   ): Promise<Signal<S> | undefined>;
   /** Runs a child for each item, and returns their results in order. */
-  map<C, R>(name: string, child: Workflow<C, R> | string, items: Iterable<C>): Promise<R[]>;
+  map<C, R>(name: string, child: Workflow<C, R> | string, items: Iterable<C>): Promise<Stored<R>[]>;
   /** Runs one child. */
-  call<C, R>(name: string, child: Workflow<C, R> | string, data: C): Promise<R>;
+  call<C, R>(name: string, child: Workflow<C, R> | string, data: C): Promise<Stored<R>>;
   /** Sets the value that `get` shows, of at most 1 KiB. */
   progress(value: unknown): void;
 }

@@ -1,4 +1,4 @@
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 import { URLSearchParams } from 'node:url';
 
 import { Batcher } from './batcher.js';
@@ -7,14 +7,25 @@ import {
   type ChronosError,
   InvalidError,
   NotFoundError,
-  UnavailableError,
+  TimeoutError,
   checkNames,
 } from './errors.js';
 import { type HandleOptions, Handling } from './handling.js';
 import type { Attempt, Job } from './job.js';
-import { type Duration, durationMs, durationText, fieldsOf, jsonOf } from './record.js';
+import { insert } from './outbox.js';
+import {
+  type AddOptions,
+  type Duration,
+  type TransactionOptions,
+  durationMs,
+  durationText,
+  encodeJob,
+  fieldsOf,
+  jsonOf,
+} from './record.js';
 import { ATTEMPT_MS, type Transport } from './transport.js';
-import { Turn } from './turn.js';
+import { Turn, type Value } from './turn.js';
+import { describeKept } from './value.js';
 import { now } from './waiting.js';
 import { type Worker, type WorkerOptions, drain, work } from './worker.js';
 import {
@@ -48,12 +59,20 @@ export interface WorkflowSettings extends Pick<QueueSettings, (typeof SETTINGS)[
   retention?: Duration | undefined;
 }
 
-export interface StartOptions {
+export interface StartOptions extends TransactionOptions {
   /** The default is a random ID. */
   id?: string | undefined;
   delay?: Duration | undefined;
   at?: Date | string | undefined;
 }
+
+export interface SignalOptions extends TransactionOptions {
+  /** The run drops a signal whose name and key it has seen. */
+  idempotencyKey?: string | undefined;
+}
+
+/** What a request has done. Only 'done' has changed the run. With `tx` it is always 'done'. */
+export type RunOutcome = 'done' | 'duplicate' | 'ended';
 
 export type RunState = 'unstarted' | 'waiting' | 'active' | 'stalled' | EndState;
 
@@ -68,12 +87,23 @@ export interface RunStatus {
   progress?: unknown;
   /** What a completed run has returned. */
   result?: unknown;
-  /** Why the run has stalled, or has ended without completing. */
+  /** Why the run has stalled or has ended without completing, or why a step is being retried. */
   failure?: string;
+  /** The reason given to `cancel`, which may be empty. */
+  cancellation?: string;
 }
 
 const POLL_MS = 20_000;
 const FAILED_STATES = ['failed', 'cancelled', 'terminated'];
+
+/** Returns the latest error of a step that has no outcome yet. */
+function retriedFailure(values: Value[]): string | undefined {
+  const outcomes = values.filter(({ kind, call }) => kind === 'outcome' && call === 'step');
+  const ended = new Set(outcomes.map(({ name }) => name));
+  const errorOf = ({ data }: Value) => (data as { error?: string }).error;
+  const last = values.findLast((v) => v.kind === 'failure' && !ended.has(v.name) && errorOf(v));
+  return last && `step "${last.name}" has failed: ${errorOf(last)}`;
+}
 
 /** The requests of a queue, which all its `Workflows` share so that they keep their order. */
 export function requestsOf(transport: Transport, name: string): Batcher {
@@ -120,8 +150,12 @@ export class Workflows {
     data: NoInfer<T>,
     options: StartOptions = {},
   ): Promise<{ id: string; duplicate: boolean }> {
-    checkNames(options, ['id', 'delay', 'at'], InvalidError);
-    const { id = randomUUID(), delay } = options;
+    checkNames(options, ['id', 'delay', 'at', 'tx'], InvalidError);
+    const { id = randomUUID(), delay, tx } = options;
+    if (tx !== undefined) {
+      await this.#insert(id, 'start', nameOf(workflow), data, { tx, delay, at: options.at });
+      return { id, duplicate: false };
+    }
     const { due: at } = fieldsOf(options);
     const fields = { op: 'start', workflow: nameOf(workflow), at };
     const start = delay === undefined ? fields : { ...fields, delay: durationText(delay) };
@@ -134,30 +168,58 @@ export class Workflows {
     id: string,
     name: string,
     data?: unknown,
-    options: { idempotencyKey?: string | undefined } = {},
-  ): Promise<'done' | 'duplicate' | 'ended'> {
-    checkNames(options, ['idempotencyKey'], InvalidError);
+    options: SignalOptions = {},
+  ): Promise<RunOutcome> {
+    checkNames(options, ['idempotencyKey', 'tx'], InvalidError);
     checkName("the signal's name", name);
-    const { idempotencyKey: key = randomUUID() } = options;
+    const { idempotencyKey: key = randomUUID(), tx } = options;
     checkName('the option idempotencyKey', key);
+    if (tx !== undefined) {
+      // A record's key counts for the whole queue.
+      const idempotencyKey = hash('sha256', JSON.stringify([id, name, key]));
+      return this.#insert(id, 'signal', name, data, { tx, idempotencyKey });
+    }
     const signal = { op: 'signal', name, idempotency_key: key };
     const result = await this.#send(id, signal, jsonOf('data', data));
     return result === 'duplicate' && options.idempotencyKey === undefined ? 'done' : result;
   }
 
   /** Makes the run's next call throw RunCancelled. A running step finishes. */
-  cancel(id: string, reason?: string): Promise<'done' | 'duplicate' | 'ended'> {
+  async cancel(id: string, reason = '', options: TransactionOptions = {}): Promise<RunOutcome> {
+    checkNames(options, ['tx'], InvalidError);
+    if (typeof reason !== 'string') {
+      throw new InvalidError('the reason must be a string, as in cancel(id, "refunded", { tx })');
+    }
+    if (options.tx !== undefined) return this.#insert(id, 'cancel', reason, null, options);
     return this.#send(id, { op: 'cancel', reason });
   }
 
   /** Resumes a stalled run. */
-  retry(id: string): Promise<'done' | 'duplicate' | 'ended'> {
+  retry(id: string): Promise<RunOutcome> {
     return this.#send(id, { op: 'retry' });
   }
 
   /** Ends a run without a worker, and so without compensation. */
-  terminate(id: string, reason?: string): Promise<'done' | 'duplicate' | 'ended'> {
+  terminate(id: string, reason?: string): Promise<RunOutcome> {
     return this.#send(id, { op: 'terminate', reason });
+  }
+
+  /** Checks the request, because the server sees a row of the outbox only after the commit. */
+  async #insert(
+    id: string,
+    op: string,
+    name: string,
+    data: unknown,
+    options: AddOptions,
+  ): Promise<RunOutcome> {
+    checkName("the run's ID", id);
+    if (op === 'start' && id.startsWith('~')) {
+      throw new InvalidError(`the run's ID is "${id}"; only the ID of a child begins with ~`);
+    }
+    const value: unknown = JSON.parse(jsonOf('data', data));
+    const record = { ...options, key: id, headers: { [`chronos-run-${op}`]: name } };
+    await insert(options.tx!, this.name, [encodeJob(this.name, value, record)]);
+    return 'done';
   }
 
   async #send(id: string, fields: object, data?: string) {
@@ -172,30 +234,36 @@ export class Workflows {
 
   /** Looks a run up. An ended run is found for the queue's `retention`. */
   get(id: string): Promise<RunStatus | undefined> {
-    return this.#get(id, 0);
+    return this.#get(id, 0, true);
   }
 
-  async #get(id: string, waitMs: number): Promise<RunStatus | undefined> {
+  async #get(id: string, waitMs: number, wantsValues = false): Promise<RunStatus | undefined> {
     checkName("the run's ID", id);
     const query = new URLSearchParams(waitMs > 0 ? { id, wait: durationText(waitMs) } : { id });
+    if (wantsValues) query.set('values', 'true');
     const path = `queues/${encodeURIComponent(this.name)}/run?${query}`;
-    let run: RunStatus & { due_ms?: number; reason?: string };
+    let run: RunStatus & { due_ms?: number; reason?: string; values?: Value[] };
     try {
-      run = await this.#transport.call({ path, limitMs: waitMs + ATTEMPT_MS });
+      run = await this.#transport.call({ path, limitMs: waitMs + ATTEMPT_MS, hasRuns: true });
     } catch (error) {
       if ((error as ChronosError).problem?.type.endsWith(':unknown-run')) return undefined;
       throw error;
     }
-    const { state, workflow, version, parent, progress } = run;
+    const { state, workflow, version, parent, progress, values = [] } = run;
     const due = run.due_ms === undefined ? undefined : new Date(run.due_ms);
     const result = state === 'completed' ? run.result : undefined;
-    const failure = FAILED_STATES.includes(state) ? failureOf(state, run.result) : run.reason;
-    return { id, state, workflow, version, parent, due, progress, result, failure };
+    const rounding = describeKept(`run "${id}": status`, { result, progress });
+    if (rounding) throw new InvalidError(rounding);
+    let failure = FAILED_STATES.includes(state) ? failureOf(state, run.result) : run.reason;
+    if (state !== 'completed') failure ??= retriedFailure(values);
+    const cancellation = values.find(({ kind }) => kind === 'cancellation')?.data as
+      string | undefined;
+    return { id, state, workflow, version, parent, due, progress, result, failure, cancellation };
   }
 
   /**
    * Waits for the run's end, by default without a limit, and returns its result. It throws RunFailed
-   * if the run ends in another way, and UnavailableError at the timeout.
+   * if the run ends in another way, and TimeoutError at the timeout.
    */
   async result<R = unknown>(
     id: string,
@@ -211,7 +279,7 @@ export class Workflows {
       if (state === 'completed') return run.result as R;
       if (FAILED_STATES.includes(state)) throw new RunFailed(id, state as EndState, failure);
       if (now() >= endsAt) {
-        throw new UnavailableError(`run "${id}" is still ${state}${failure && `: ${failure}`}`);
+        throw new TimeoutError(`run "${id}" is still ${state}${failure && `: ${failure}`}`);
       }
     }
   }

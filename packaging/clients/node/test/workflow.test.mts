@@ -43,6 +43,7 @@ const dunning = workflow('dunning', async (run: Run<{ contacts: string[] }>) => 
 });
 // end
 
+// page queues/workflows.md
 test('an unpaid account is suspended', async (t) => {
   const chronos = await startServer();
   t.after(chronos.close);
@@ -51,6 +52,10 @@ test('an unpaid account is suspended', async (t) => {
   await billing.add(dunning, { contacts: ['ann', 'bob'] }, { id: 'invoice-7' });
   await chronos.advance('25d', { drain: billing });
   assert.equal(await billing.result('invoice-7', { timeout: '5s' }), 'suspended');
+});
+// end
+
+test('its steps have run once', () => {
   assert.deepEqual(effects.toSorted(), ['mail ann', 'mail bob', 'suspend invoice-7']);
 });
 
@@ -200,8 +205,10 @@ test('bad input is refused, and misuse fails visibly', async (t) => {
   const misuses: Record<string, (run: Run) => unknown> = {
     'is repeated': async (run) => [await run.step('a', () => 1), await run.step('a', () => 2)],
     'do not nest': (run) => run.step('a', () => run.sleep('b', 1)),
-    'is beside': (run) => Promise.all([run.step('a', () => 1), run.sleep('b', 1)]),
+    'children of one map': (run) => Promise.all([run.step('a', () => 1), run.sleep('b', 1)]),
     'give a duration': (run) => run.sleep('a', 'soon').catch(() => {}),
+    'a duration from 0': (run) => run.sleep('a', -1),
+    'timeout: "1h"': (run) => run.wait('paid', '1h'),
     'has not awaited': (run) => void run.step('a', () => 1),
   };
   const results = { 'class Set': new Set(), limit: 'x'.repeat(1 << 20), surrogate: '\ud800' };
@@ -215,7 +222,10 @@ test('bad input is refused, and misuse fails visibly', async (t) => {
   for (const id of Object.keys(results)) {
     await queue.add(bad, null, { id });
     await queue.drain();
-    await assert.rejects(queue.result(id), { name: 'RunFailed', message: RegExp(`failed.*${id}`) });
+    const state = id === 'limit' ? 'failed' : 'stalled';
+    while ((await queue.get(id))?.state === 'active');
+    assert.partialDeepStrictEqual(await queue.get(id), { state });
+    assert.match(`${(await queue.get(id))?.failure}`, RegExp(`step "a".*${id}`));
   }
   await queue.add('missing', null);
   await assert.rejects(queue.drain(), /no workflow missing/);
@@ -273,4 +283,117 @@ test('a wait keeps the order of a signal and the cancellation', async (t) => {
   await queue.drain();
   assert.deepEqual(done, ['refund early']);
   for (const id of ['early', 'late']) assert.equal((await queue.get(id))?.state, 'cancelled');
+});
+
+test('a cancellation after a deploy', async (t) => {
+  let [code, log] = [['', ''], [] as string[]];
+  const pauses: Record<string, (run: Run) => unknown> = {
+    sleep: (run) => run.sleep('a', '1d'),
+    renamed: (run) => run.sleep('b', '1d'),
+    wait: (run) => run.wait('a', 'go'),
+    map: (run) => run.call('a', dunning, { contacts: [] }),
+    backoff: (run) => run.step('a', () => assert.fail('down')),
+  };
+  async function follow(run: Run, names: string) {
+    for (const name of names.split(' ').filter(Boolean)) {
+      await (pauses[name]?.(run) ?? run.step(name, () => log.push(name)));
+    }
+  }
+  const changing = workflow('changing', async (run) => {
+    await follow(run, code[0]);
+    try {
+      await follow(run, code[1]);
+    } catch (error) {
+      await follow(run, 'refund');
+      throw error;
+    }
+  });
+  const { queue } = await start(t, [changing, dunning], { backoff: '1h' });
+  for (const [old, before, inside, wanted] of [
+    ['sleep', 'new', 'sleep ship', 'new refund'],
+    ['map', 'new', 'map ship', 'new refund'],
+    ['backoff', 'new', 'backoff ship', 'new refund'],
+    ['charge wait', 'new', 'charge wait ship', 'new refund'],
+    ['sleep', '', 'renamed ship', 'refund'],
+    ['sleep', '', 'ship', 'ship'],
+  ]) {
+    code = ['', old];
+    const { id } = await queue.add(changing, null);
+    await queue.drain();
+    if (old === 'backoff')
+      assert.match(`${(await queue.get(id))?.failure}`, /"a" has failed.*down/);
+    [code, log] = [[before, inside], []];
+    await queue.cancel(id, 'changed plans');
+    await queue.drain();
+    const { state, cancellation } = (await queue.get(id))!;
+    assert.deepEqual([state, cancellation, log.join(' ')], ['cancelled', 'changed plans', wanted]);
+  }
+});
+
+test('a replay keeps the winner of a race, and a result has its stored type', async (t) => {
+  const race = workflow('race', async (run) => {
+    const won = Promise.withResolvers<void>();
+    const steps = [
+      run.step('slow', () => won.promise.then(() => 'slow')),
+      run.step('fast', () => 'fast'),
+    ];
+    const winner = await Promise.race(steps);
+    won.resolve();
+    await Promise.all(steps);
+    await run.sleep('replay', '1m');
+    const stored = await run.step('dates', () => ({ all: [new Date(0)] }));
+    return [winner, ...(stored satisfies { all: string[] }).all];
+  });
+  const { chronos, queue } = await start(t, [race]);
+  const { id } = await queue.add(race, null);
+  await queue.drain();
+  await assert.rejects(queue.result(id, { timeout: 0 }), { name: 'TimeoutError' });
+  await chronos.advance('1m', { drain: queue });
+  assert.deepEqual(await queue.result(id), ['fast', '1970-01-01T00:00:00.000Z']);
+});
+
+async function post(url: string, body: string) {
+  const headers = { 'Content-Type': 'application/json' };
+  const response = await fetch(url, { method: 'POST', headers, body });
+  assert.equal(response.status, 200, await response.text());
+}
+
+test('an integer that JavaScript would round fails only its run', async (t) => {
+  const echo = workflow('echo', (run) => run.data);
+  const { chronos, queue } = await start(t, [echo]);
+  const request = '{"op":"start","id":"big","workflow":"echo","data":{"n":9007199254740993}}';
+  await post(`${chronos.url}/v1/queues/flows/runs`, `{"requests":[${request}]}`);
+  const { id } = await queue.add(echo, 1e20);
+  await queue.drain();
+  await assert.rejects(queue.result('big'), /run\.data\.n is 9007199254740993, which/);
+  assert.equal(await queue.result(id), 1e20);
+  const absent = chronos.client.workflows('absent', [echo]);
+  for (const call of [() => absent.add(echo, 1), () => absent.get('a')]) {
+    await assert.rejects(call, /^NotFoundError: [^;]*; check the name[^;]*$/);
+  }
+});
+
+test('with tx, a call inserts a row that the server takes', async (t) => {
+  const echo = workflow('echo', async (run) => {
+    const wait = async (name: string) => (await run.wait(name, 'go', { timeout: '1m' }))?.data;
+    return [run.data, await wait('a'), (await wait('b')) ?? null];
+  });
+  const { chronos, queue } = await start(t, [echo]);
+  const rows: string[] = [];
+  const query = async (_: string, values?: unknown[]) => rows.push(...(values![1] as string[]));
+  const tx = { query, escapeLiteral: String };
+  for (const bad of [{ id: '~1' }, { id: 'x'.repeat(256) }, { delay: 'soon' }, { at: 'soon' }]) {
+    await assert.rejects(queue.add(echo, null, { ...bad, tx }), { name: 'InvalidError' });
+  }
+  assert.equal(rows.length, 0);
+  for (const id of ['r', 's', 'cancelled']) {
+    await queue.add(echo, 'text', { id, delay: '1h', tx });
+    for (const data of [7, 8]) await queue.signal(id, 'go', data, { idempotencyKey: 'k', tx });
+  }
+  await queue.cancel('cancelled', undefined, { tx });
+  assert.equal(await queue.get('r'), undefined);
+  for (const row of rows) await post(`${chronos.url}/v1/queues/flows/records`, row);
+  await chronos.advance('2h', { drain: queue });
+  for (const id of ['r', 's']) assert.deepEqual(await queue.result(id), ['text', 7, null]);
+  await assert.rejects(queue.result('cancelled'), { state: 'cancelled' });
 });

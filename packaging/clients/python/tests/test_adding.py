@@ -31,6 +31,7 @@ from chronosdb import (
     RetryError,
     UnavailableError,
 )
+from chronosdb._sender import RECORDS
 from chronosdb.testing import Server
 
 
@@ -387,7 +388,7 @@ def test_threads_share_requests(queue: Queue, proxy: Proxy) -> None:
 
     proxy.intercept = hold_first
     client = Client(proxy.url)
-    sender = client._state().sender(queue.name)
+    sender = client._state().sender(queue.name, RECORDS)
     with ThreadPoolExecutor(8) as callers:
         list(callers.map(client.queue(queue.name).add, range(8)))
     assert len(proxy.requests) <= 2
@@ -399,7 +400,7 @@ def test_an_interrupted_caller_leaves_its_request_to_another(queue: Queue, proxy
         if len(proxy.requests) > 1:
             return forward()
         other.start()
-        until(lambda: len(client._state().sender(queue.name)._entries) == 2)
+        until(lambda: len(client._state().sender(queue.name, RECORDS)._entries) == 2)
         signal.pthread_kill(main, signal.SIGINT)
         other.join(WAIT)
         return None

@@ -1,13 +1,17 @@
 """Each test has a server of its own, because most move its clock."""
 
 import asyncio
+import json
 import threading
-from collections.abc import Callable
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
 import pytest
 from support import WAIT, Forward, Proxy, Response, until
+from test_outbox import Connection
 
 from chronosdb import (
     AsyncClient,
@@ -17,6 +21,7 @@ from chronosdb import (
     Defer,
     FinalError,
     InvalidError,
+    Job,
     NotFoundError,
     RetryError,
     Run,
@@ -31,7 +36,7 @@ from chronosdb import (
 from chronosdb.testing import Server
 
 calls: list[Any] = []
-mail = suspend = calls.append
+mail = suspend = charge = refund = ship = audit = calls.append
 
 
 @pytest.fixture(autouse=True)
@@ -144,7 +149,6 @@ def test_retries(chronos: Server) -> None:
     [
         (lambda: fail(OSError("first"), OSError("last")), "OSError: last", 2),
         (lambda: fail(FinalError("no card")), "no card", 1),
-        (lambda: {fail()}, "is not JSON", 1),
         (lambda: fail() * (1 << 19), "the limit is 1048576", 1),
     ],
 )
@@ -325,6 +329,8 @@ def test_bad_input(chronos: Server) -> None:
         "with a unit": lambda run: run.sleep("a", "5"),
         "give 1 to 255 bytes": lambda run: run.step("", int),
         "give a number from 1": lambda run: run.step("a", int, attempts=0),
+        "write wait.'paid', 'paid', timeout='1h'": lambda run: run.wait("paid", "1h"),
+        "outside a step": lambda run: run.attempt,
         "names no signal": lambda run: run.wait("a", []),
         "give a list": lambda run: run.map("a", notify, "ann"),
         "the limit is 1024": lambda run: run.progress("x" * 1024),
@@ -374,3 +380,189 @@ def test_a_wait_keeps_the_order_of_a_signal_and_the_cancellation(
     flows.cancel("r")
     flows.drain()
     assert (status(flows).state, calls) == ("cancelled", want)
+
+
+# page queues/workflows.md
+@workflow("order", version=2)
+def order(run: Run) -> None:
+    if run.version >= 2:  # Runs that began with version 1 skip the new step.
+        run.step("audit", lambda: audit(run.id))
+    run.step("charge", lambda: charge(run.data))
+    try:
+        run.sleep("cool off", "1d")
+        run.step("ship", lambda: ship(run.id))
+    except RunCancelled, StepError:
+        run.step("refund", lambda: refund(-run.data))
+        raise
+    # end
+
+
+def test_an_order_is_refunded(chronos: Server) -> None:
+    flows = begin(chronos, order, data=9)
+    flows.drain()
+    assert status(flows).cancellation is None
+    flows.cancel("r", "changed plans")
+    flows.drain()
+    assert (status(flows).cancellation, calls) == ("changed plans", ["r", 9, -9])
+
+
+def test_a_cancellation_after_a_deploy(chronos: Server) -> None:
+    code: list[str] = []
+    pauses: dict[str, Callable[[Run], object]] = {
+        "sleep": lambda run: run.sleep("a", "1d"),
+        "renamed": lambda run: run.sleep("b", "1d"),
+        "wait": lambda run: run.wait("a", "go"),
+        "map": lambda run: run.call("a", dunning),
+        "backoff": lambda run: run.step("a", lambda: 1 / 0),
+    }
+
+    def follow(run: Run, names: list[str]) -> None:
+        for name in names:
+            pauses[name](run) if name in pauses else run.step(name, partial(calls.append, name))
+
+    @workflow("changing")
+    def changing(run: Run) -> None:
+        follow(run, code[0].split())
+        try:
+            follow(run, code[1].split())
+        except RunCancelled:
+            follow(run, ["refund"])
+            raise
+
+    flows = chronos.client.workflows("flows", [changing, dunning])
+    flows.declare(backoff="1h")
+    for old, new, want in [
+        ("sleep", ["new", "sleep ship"], ["new", "refund"]),
+        ("map", ["new", "map ship"], ["new", "refund"]),
+        ("backoff", ["new", "backoff ship"], ["new", "refund"]),
+        ("charge wait", ["new", "charge wait ship"], ["new", "refund"]),
+        ("sleep", ["", "renamed ship"], ["refund"]),
+        ("sleep", ["", "ship"], ["ship"]),
+    ]:
+        code[:] = "", old
+        id = flows.add(changing).id
+        flows.drain()
+        code[:], calls[:] = new, []
+        flows.cancel(id)
+        flows.drain()
+        with pytest.raises(RunFailed, match="was cancelled"):
+            flows.result(id, timeout="0s")
+        assert calls == want, (old, new)
+
+
+def test_concurrent_calls(chronos: Server) -> None:
+    @workflow("both")
+    async def both(run: AsyncRun) -> None:
+        await run.step("book", lambda: flows.cancel("r"))
+        try:
+            await asyncio.gather(*(run.step(n, partial(calls.append, n)) for n in "ab"))
+        finally:
+            await run.sleep("replay", "0s")
+            await run.step("refund", lambda: calls.append("refund"))
+
+    @workflow("maps")
+    async def maps(run: AsyncRun) -> None:
+        await asyncio.gather(run.sleep("a", "1h"), run.map("b", both, [1]))
+
+    flows = begin(chronos, both, maps)
+    chronos.advance("1s", drain=flows)
+    assert (status(flows).state, calls) == ("cancelled", ["refund"])
+    flows.add(maps)
+    with pytest.raises(InvalidError, match="children of one map"):
+        flows.drain()
+
+
+def test_a_step_knows_its_attempt_and_get_its_error(chronos: Server) -> None:
+    @workflow("flaky")
+    def flaky(run: Run) -> object:
+        return run.step("call", lambda: [fail(OSError("down")), run.attempt])
+
+    flows = begin(chronos, flaky)
+    flows.drain()
+    assert status(flows).failure == "step 'call' has failed: OSError: down"
+    chronos.advance("1h", drain=flows)
+    assert (status(flows).result, status(flows).failure) == (["ok", 2], None)
+
+
+@pytest.mark.parametrize(
+    ("function", "text"), [(set, "is not JSON"), (partial(asyncio.sleep, 0), "an async def")]
+)
+def test_a_bug_in_a_step_stalls(chronos: Server, function: Callable[[], object], text: str) -> None:
+    flows = begin(chronos, workflow("buggy")(lambda run: run.step("call", function)))
+    flows.drain()
+    until(lambda: status(flows).state == "stalled")
+    assert text in str(status(flows).failure)
+    flows.retry("r")
+    fixed = workflow("buggy")(lambda run: run.step("call", list))
+    chronos.client.workflows("flows", [fixed]).drain()
+    assert status(flows).result == []
+
+
+def test_the_time_limit_stops_a_step_and_the_hook_wraps_the_turn(chronos: Server) -> None:
+    @workflow("slow")
+    async def slow(run: AsyncRun) -> None:
+        await run.step("hang", asyncio.Event().wait)
+
+    @contextmanager
+    def around(job: Job) -> Iterator[None]:
+        try:
+            yield
+        finally:
+            calls.append((job.id, job.stop_reason))
+
+    flows = begin(chronos, slow)
+    flows.declare(timeout="1s", attempts=1)
+    with flows.start(around=around):
+        until(lambda: status(flows).state == "stalled")
+    assert calls == [("r", "timeout")]
+    assert "time limit" in str(status(flows).failure)
+
+
+def test_with_tx_a_call_inserts_a_row_that_the_server_takes(chronos: Server) -> None:
+    @workflow("echo")
+    def echo(run: Run) -> object:
+        return [run.data, *(s and s.data for s in (run.wait(n, "go", timeout="1m") for n in "ab"))]
+
+    flows, tx = chronos.client.workflows("flows", [echo]), Connection()
+    flows.declare()
+    bad: list[Any] = [{"id": "~1"}, {"id": "x" * 256}, {"delay": "soon"}, {"data": b"bytes"}]
+    for options in bad:
+        with pytest.raises(InvalidError):
+            flows.add(echo, tx=tx, **options)
+    assert tx.parameters == []
+    for id in "r", "s", "cancelled":
+        flows.add(echo, "text", id=id, delay="1h", tx=tx)
+        for _ in range(2):
+            flows.signal(id, "go", 7, idempotency_key="k", tx=tx)
+    flows.cancel("cancelled", tx=tx)
+    assert flows.get("r") is None
+    for queue, row in tx.parameters:
+        assert json.loads(row)["idempotency_key"]
+        url, headers = (
+            f"{chronos.url}/v1/queues/{queue}/records",
+            {"Content-Type": "application/json"},
+        )
+        urllib.request.urlopen(urllib.request.Request(url, row.encode(), headers)).close()
+    chronos.advance("2h", drain=flows)
+    assert [flows.result(id, timeout="0s") for id in "rs"] == [["text", 7, None]] * 2
+    with pytest.raises(RunFailed, match="was cancelled"):
+        flows.result("cancelled", timeout="0s")
+
+
+def test_concurrent_calls_share_a_request(chronos: Server) -> None:
+    async def main(url: str) -> list[Any]:
+        async with AsyncClient(url) as client:
+            flows = client.workflows("flows")
+            requests = flows.add(notify, id="r"), flows.signal("r", "go"), flows.cancel("absent")
+            return list(await asyncio.gather(*requests, return_exceptions=True))
+
+    absent = chronos.client.workflows("flows", [notify])
+    for call in partial(absent.add, notify), partial(absent.get, "r"):
+        with pytest.raises(NotFoundError, match=r"^[^;]*; check the name[^;]*$"):
+            call()
+    begin(chronos, notify)
+    with Proxy(chronos.url) as proxy:
+        added, signalled, cancelled = asyncio.run(main(proxy.url))
+        proxy.shutdown()
+    assert (added.duplicate, signalled, type(cancelled)) == (True, "done", NotFoundError)
+    assert len(proxy.requests) == 1

@@ -14,7 +14,7 @@ from ._handlers import Around, Handle, Handler
 from ._outbox import AsyncTransaction
 from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
 from ._runs import AsyncWorkflows
-from ._sender import Result
+from ._sender import RECORDS, Result
 from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
 from ._workflow import Workflow
@@ -144,7 +144,7 @@ class AsyncQueue(BaseQueue):
         self, records: Sequence[Record], tx: AsyncTransaction | None
     ) -> Sequence[Result]:
         if tx is None:
-            return await self._client._state().sender(self.name).send_async(records)
+            return await self._client._state().sender(self.name, RECORDS).send_async(records)
         await _outbox.insert_async(tx, self.name, records)
         return [Added(None, False)] * len(records)
 

@@ -5,7 +5,7 @@ import contextvars
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Unpack
+from typing import Any, Unpack
 from urllib.parse import urlencode
 
 from . import _chain, _records
@@ -14,7 +14,7 @@ from ._errors import ChronosError, InvalidError
 from ._handlers import Around, Caller, Handle, Handler
 from ._http import Http, queue_path
 from ._records import Added, BatchError, JobStatus, NewJob, QueueSettings, Record
-from ._sender import Result, Sender
+from ._sender import Result, Route, Sender
 from ._settings import DEFAULT_URL, ClientOptions, Settings
 from ._shift import Shift
 from ._threads import PerProcess, Threads
@@ -30,15 +30,16 @@ class State:
     def __init__(self, settings: Settings) -> None:
         self.http = Http(settings)
         self.async_calls = Threads("call", limit=_ASYNC_CALLS_MAX, linger=_LINGER)
-        self._senders: dict[str, Sender] = {}  # by queue
+        self._senders: dict[tuple[str, str], Sender[Any]] = {}  # by queue and route
         self._committers: dict[str, Committer] = {}
 
     def committer(self, queue: str) -> Committer:
         known = self._committers.get(queue)
         return known or self._committers.setdefault(queue, Committer(self.http, queue))
 
-    def sender(self, queue: str) -> Sender:
-        return self._senders.get(queue) or self._senders.setdefault(queue, Sender(self.http, queue))
+    def sender[T](self, queue: str, route: Route[T]) -> Sender[T]:
+        known = self._senders.get(key := (queue, route.name))
+        return known or self._senders.setdefault(key, Sender(self.http, queue, route))
 
     def close(self) -> None:
         # The senders stay, so that a call that comes meanwhile overtakes none of theirs.

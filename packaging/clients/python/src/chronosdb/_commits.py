@@ -16,14 +16,15 @@ _BYTES_MAX = (4 << 20) - 4096  # The rest is for the list around the commits.
 
 
 class _Entry(NamedTuple):
-    commit: Json
-    size: int
+    commit: bytes
     job: Job
     done: Callable[[Json | Exception], None]
 
 
 def take[T](entries: deque[T], size: Callable[[T], int], count: int, room: int) -> list[T]:
     """Removes the oldest entry, and as many further ones as the limits allow."""
+    if len(entries) == 1:  # Measuring may be expensive.
+        return [entries.popleft()]
     taken: list[T] = []
     while entries and len(taken) < count:
         if (room := room - size(entries[0])) < 0 and taken:
@@ -43,7 +44,7 @@ class Committer:
 
     def send(self, commit: Json, job: Job, done: Callable[[Json | Exception], None]) -> None:
         """Another thread calls `done` with the result."""
-        entry = _Entry(commit, len(encode(commit)), job, done)
+        entry = _Entry(encode(commit), job, done)
         with self._lock:
             if not self._is_sending:
                 self._http.threads.run(self._send_all)
@@ -53,14 +54,15 @@ class Committer:
     def _send_all(self) -> None:
         while True:
             with self._lock:
-                if not (batch := take(self._entries, lambda e: e.size, _COMMITS_MAX, _BYTES_MAX)):
+                batch = take(self._entries, lambda e: len(e.commit), _COMMITS_MAX, _BYTES_MAX)
+                if not batch:
                     self._is_sending = False
                     return
             for entry, result in self._request(batch):
                 entry.done(result)
 
     def _request(self, batch: list[_Entry]) -> list[tuple[_Entry, Json | Exception]]:
-        body = {"commits": [entry.commit for entry in batch]}
+        body = b'{"commits":[%s]}' % b",".join([entry.commit for entry in batch])
         try:
             sent = self._http.insist(
                 self._path, body, lambda: all(entry.job.stop_reason for entry in batch)

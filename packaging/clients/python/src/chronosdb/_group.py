@@ -398,7 +398,7 @@ class Group:
             if self._shift.drains:
                 response = self._http.call(path, body)
             else:
-                response = self._http.insist(path, body, lambda: self._shift.has_ended)
+                response = self._http.insist(path, encode(body), lambda: self._shift.has_ended)
             _warn_of_lost(attempts, response)
         except ChronosError as error:
             if isinstance(error, InvalidError) and fields.keys() & {"in", "retry_in"}:

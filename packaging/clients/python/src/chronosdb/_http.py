@@ -38,14 +38,14 @@ _PROBLEM = "urn:chronosdb:problem:"
 UNKNOWN_RUN = _PROBLEM + "unknown-run"
 _URL_ADVICE = "check that the URL is that of the server's --http-addr, whose default port is 8080"
 # The requests that name only one queue, so that nothing else can be missing.
-_QUEUE_IN_PATH = re.compile(r"(?<=^queues/)[^/]+(?=/(records|receive)$)|(?<=\?topic=)[^&]+")
+_QUEUE_IN_PATH = re.compile(r"(?<=^queues/)[^/]+(?=/(records|receive|runs)$)|(?<=\?topic=)[^&]+")
 # A field that each success of a route has. It tells ChronosDB from another server's status 200.
 _SUCCESS_FIELDS = {
     "queues": "dead_letter_topic",
     "records": "receipts",
     "receive": "jobs",
     "history": "topics",
-    **dict.fromkeys(("complete", "fail", "defer", "extend"), "results"),
+    **dict.fromkeys(("complete", "fail", "defer", "extend", "commit", "runs"), "results"),
 }
 
 
@@ -123,12 +123,12 @@ class Http:
                 backoff.warn_once(error)
             time.sleep(pause)
 
-    def insist(self, path: str, body: Json, gives_up: Callable[[], bool]) -> Json:
+    def insist(self, path: str, body: bytes, gives_up: Callable[[], bool]) -> Json:
         """Is like `call` without a timeout. It is silent, because a worker warns of an outage."""
-        encoded, backoff = encode(body), self.backoff()
+        backoff = self.backoff()
         while True:
             try:
-                return self.attempt(path, encoded, ATTEMPT_TIMEOUT, backoff)
+                return self.attempt(path, body, ATTEMPT_TIMEOUT, backoff)
             except UnavailableError:
                 time.sleep(backoff.pause())
                 if gives_up():
@@ -218,7 +218,7 @@ def _response_error(url: str, path: str, status: int, fields: object, text: byte
         error = AuthError(detail)
     elif kind in (_PROBLEM + "unknown-topic", _PROBLEM + "unknown-group"):
         name = _QUEUE_IN_PATH.search(path)
-        missing = f"there is no queue {unquote_plus(name[0])}" if name else detail
+        missing = f"there is no queue {unquote_plus(name[0])}" if name else detail.split(";")[0]
         error = NotFoundError(f"{missing}; check the name, or create the queue with declare()")
     elif kind == UNKNOWN_RUN:
         error = NotFoundError(detail)

@@ -311,6 +311,10 @@ def check_plain_duration(name: str, value: object) -> None:
         raise InvalidError(f"{name} is {value!r}, which is over 30 years; give a shorter one")
 
 
+def is_duration(value: object) -> bool:
+    return isinstance(value, str) and value != "" and not _AMOUNT.sub("", value)
+
+
 def milliseconds_of(name: str, value: object) -> int:
     check_plain_duration(name, value)
     amounts = _AMOUNT.findall(duration_text(name, value))

@@ -1,6 +1,7 @@
 """A workflow queue, for the blocking client and for asyncio."""
 
 import asyncio
+import hashlib
 import math
 import secrets
 import time
@@ -11,15 +12,17 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, Unpack
 from urllib.parse import urlencode
 
-from . import _records
-from ._base import BaseClient, check_queue_name
-from ._errors import InvalidError, NotFoundError
+from . import _outbox, _records
+from ._base import BaseClient, check_queue_name, record_of
+from ._errors import ChronosError, InvalidError, NotFoundError
 from ._handlers import Around, Handle
 from ._http import ATTEMPT_TIMEOUT, UNKNOWN_RUN, queue_path
 from ._job import Job
-from ._records import Duration, Json, require_name, require_text
-from ._turn import StepOptions, Turn, run_failure
-from ._values import decode, value_text
+from ._outbox import AsyncTransaction, Transaction
+from ._records import Duration, Json, NewJob, Record, require_name, require_text
+from ._sender import Route
+from ._turn import StepOptions, Turn, checked_name, limited, run_failure
+from ._values import encode, value_text
 from ._worker import GRACE
 from ._workflow import Workflow, name_of, play, play_async, workflow_for
 
@@ -80,7 +83,68 @@ class RunStatus:
     result: Any
     """The return value of a completed run."""
     failure: str | None
-    """Why the run has stalled, has failed or was terminated."""
+    """Why the run has stalled, has failed or was terminated, or why a step is being retried."""
+    cancellation: str | None
+    """The reason given to `cancel`, which may be empty."""
+
+
+@dataclass(slots=True)
+class _Request:
+    """A change of one run."""
+
+    op: str
+    id: str
+    name: str  # of the workflow or the signal, or else the reason
+    data: object = None
+    key: str | None = None  # The application has chosen it to drop a repeated start or signal.
+    delay: Duration | None = None
+    at: datetime | None = None
+
+    def record(self) -> Record:
+        fields: Json = {"op": self.op, "id": require_name("id", self.id)}
+        fields[{"start": "workflow", "signal": "name"}.get(self.op, "reason")] = self.name
+        if self.op not in ("start", "signal"):
+            require_text("reason", self.name)
+            return Record(encode(fields), None, True)
+        if self.op == "signal":
+            fields["idempotency_key"] = self.key or secrets.token_hex(16)
+        for name, when in ("delay", self.delay), ("at", self.at):
+            if when is not None:
+                fields[name] = _records.convert(name, when)
+        data = limited("data", value_text("data", self.data))
+        return Record(b'%s,"data":%s}' % (encode(fields)[:-1], data), None, self.key is not None)
+
+    def row(self, queue: str) -> Record:
+        """Checks the request, because the server sees a row only after the commit."""
+        self.record()
+        checked_name("a run", self.id)
+        if self.op == "start" and self.id.startswith("~"):
+            raise InvalidError(f"id is {self.id!r}; only the ID of a child begins with ~")
+        key = None
+        if self.op == "signal" and self.key:  # A record's key counts for the whole queue.
+            key = hashlib.sha256(encode([self.id, self.name, self.key])).hexdigest()
+        job = NewJob(
+            self.data,
+            key=self.id,
+            headers={f"chronos-run-{self.op}": self.name},
+            delay=self.delay,
+            at=self.at,
+            idempotency_key=key,
+        )
+        return record_of(queue, job, is_for_outbox=True)
+
+
+def _outcome_of(result: Json, record: Record) -> RunOutcome | ChronosError:
+    if result["result"] == "unknown":
+        return NotFoundError(result["detail"])
+    if result["result"] in ("invalid", "full", "refused"):
+        return InvalidError(result["detail"])
+    outcome: RunOutcome = result["result"]
+    # A duplicate of a random key means that an earlier attempt of this call has succeeded.
+    return "done" if outcome == "duplicate" and not record.has_own_key else outcome
+
+
+_RUNS = Route("runs", lambda some: b'{"requests":[%s]}' % b",".join(some), "results", _outcome_of)
 
 
 class BaseWorkflows:
@@ -119,52 +183,38 @@ class BaseWorkflows:
         fields |= {"name": self.name, "workflows": True, "update": True}
         self._client._states.get().http.call("queues", fields, began=began)
 
-    def _request(self, op: str, id: str, fields: Json, began: float | None = None) -> RunOutcome:
-        body = {"requests": [fields | {"op": op, "id": require_name("id", id)}]}
-        http = self._client._states.get().http
-        [result] = http.call(queue_path(self.name, "runs"), body, began=began)["results"]
-        if result["result"] == "unknown":
-            raise NotFoundError(result["detail"])
-        if result["result"] in ("invalid", "full", "refused"):
-            raise InvalidError(result["detail"])
-        outcome: RunOutcome = result["result"]
-        return outcome
-
-    def _add(self, id: str | None, fields: Json, began: float | None = None) -> AddedRun:
-        chosen = secrets.token_hex(16) if id is None else id
-        outcome = self._request("start", chosen, fields, began)
-        return AddedRun(chosen, outcome == "duplicate" and id is not None)
-
-    def _signal(
-        self, id: str, fields: Json, key: str | None, began: float | None = None
-    ) -> RunOutcome:
-        chosen = secrets.token_hex(16) if key is None else require_name("idempotency_key", key)
-        outcome = self._request("signal", id, fields | {"idempotency_key": chosen}, began)
-        # A duplicate of a random key means that an earlier attempt of this call has succeeded.
-        return "done" if outcome == "duplicate" and key is None else outcome
-
-    def _read(self, id: str, wait: float, began: float | None = None) -> Json:
-        query = {"id": require_name("id", id), "wait": f"{math.ceil(wait * 1000)}ms"}
+    def _read(self, id: str, began: float | None = None, **query: str) -> Json:
+        query["id"] = require_name("id", id)
         path = f"{queue_path(self.name, 'run')}?{urlencode(query)}"
         return self._client._states.get().http.call(path, began=began)
 
     def _get(self, id: str, began: float | None = None) -> RunStatus | None:
         try:
-            run = self._read(id, 0, began)
+            run = self._read(id, began, values="true")
         except NotFoundError as error:
             if error.type == UNKNOWN_RUN:
                 return None
             raise
-        state, result, failure = run["state"], run.get("result"), run.get("reason")
-        if state != "completed":
-            result, failure = None, failure or run_failure(state, result).error or None
-        due = _records.time_of(run.get("due_ms"))
-        return RunStatus(id, run.get("workflow"), state, due, run.get("progress"), result, failure)
+        state, values = run["state"], run.get("values", [])
+        failure = run.get("reason") or _retried_failure(values)
+        if state in _ENDS:
+            failure = None if state == "completed" else run_failure(state, run.get("result")).error
+        return RunStatus(
+            id,
+            run.get("workflow"),
+            state,
+            due=_records.time_of(run.get("due_ms")),
+            progress=run.get("progress"),
+            result=run.get("result") if state == "completed" else None,
+            failure=failure or None,
+            cancellation=next((v["data"] for v in values if v["kind"] == "cancellation"), None),
+        )
 
     def _poll_result(self, id: str, deadline: float) -> list[Any]:
         """Makes one request. The list has the result, or is empty if there is time for another."""
         longest = min(ATTEMPT_TIMEOUT, self._client._settings.timeout) / 2
-        run = self._read(id, max(0, min(deadline - time.monotonic(), longest)))
+        wait = max(0, min(deadline - time.monotonic(), longest))
+        run = self._read(id, wait=f"{math.ceil(wait * 1000)}ms")
         if run["state"] == "completed":
             return [run.get("result")]
         if run["state"] in _ENDS:
@@ -176,7 +226,10 @@ class BaseWorkflows:
 
 
 class Workflows(BaseWorkflows):
-    """A workflow queue. Only a worker needs the functions of its workflows."""
+    """A workflow queue. Only a worker needs the functions of its workflows.
+
+    With `tx`, a call only inserts into the outbox, and takes effect if the caller commits.
+    """
 
     _client: Client
 
@@ -192,27 +245,44 @@ class Workflows(BaseWorkflows):
         id: str | None = None,
         delay: Duration | None = None,
         at: datetime | None = None,
+        tx: Transaction | None = None,
     ) -> AddedRun:
         """Starts a run, unless the queue knows its ID. By default, it gets a random one."""
-        return self._add(id, _start_fields(workflow, data, delay, at))
+        request = _start(workflow, data, id, delay, at)
+        return AddedRun(request.id, self._send(request, tx) == "duplicate")
 
     def signal(
-        self, id: str, name: str, data: object = None, *, idempotency_key: str | None = None
+        self,
+        id: str,
+        name: str,
+        data: object = None,
+        *,
+        idempotency_key: str | None = None,
+        tx: Transaction | None = None,
     ) -> RunOutcome:
         """Stores a signal for the run's `wait`, even before the run has started."""
-        return self._signal(id, _signal_fields(name, data), idempotency_key)
+        return self._send(_signal(id, name, data, idempotency_key), tx)
 
-    def cancel(self, id: str, reason: str = "") -> RunOutcome:
+    def cancel(self, id: str, reason: str = "", *, tx: Transaction | None = None) -> RunOutcome:
         """Raises `RunCancelled` in the run, which may then compensate with further steps."""
-        return self._request("cancel", id, _reason_fields(reason))
+        return self._send(_Request("cancel", id, reason), tx)
 
     def retry(self, id: str) -> RunOutcome:
         """Resumes a stalled run."""
-        return self._request("retry", id, {})
+        return self._send(_Request("retry", id, ""))
 
     def terminate(self, id: str, reason: str = "") -> RunOutcome:
         """Ends a run without a worker, and so without compensation."""
-        return self._request("terminate", id, _reason_fields(reason))
+        return self._send(_Request("terminate", id, reason))
+
+    def _send(self, request: _Request, tx: Transaction | None = None) -> RunOutcome:
+        if tx is not None:
+            _outbox.insert(tx, self.name, [request.row(self.name)])
+            return "done"
+        [result] = self._client._state().sender(self.name, _RUNS).send([request.record()])
+        if isinstance(result, ChronosError):
+            raise result
+        return result
 
     def get(self, id: str) -> RunStatus | None:
         """Returns `None` for a run that was never added, or whose retention is over."""
@@ -257,27 +327,43 @@ class AsyncWorkflows(BaseWorkflows):
         id: str | None = None,
         delay: Duration | None = None,
         at: datetime | None = None,
+        tx: AsyncTransaction | None = None,
     ) -> AddedRun:
-        fields = _start_fields(workflow, data, delay, at)
-        return await self._client._call(partial(self._add, id, fields))
+        request = _start(workflow, data, id, delay, at)
+        return AddedRun(request.id, await self._send(request, tx) == "duplicate")
 
     async def signal(
-        self, id: str, name: str, data: object = None, *, idempotency_key: str | None = None
+        self,
+        id: str,
+        name: str,
+        data: object = None,
+        *,
+        idempotency_key: str | None = None,
+        tx: AsyncTransaction | None = None,
     ) -> RunOutcome:
-        fields = _signal_fields(name, data)
-        return await self._client._call(partial(self._signal, id, fields, idempotency_key))
+        return await self._send(_signal(id, name, data, idempotency_key), tx)
 
-    async def cancel(self, id: str, reason: str = "") -> RunOutcome:
-        return await self._client._call(
-            partial(self._request, "cancel", id, _reason_fields(reason))
-        )
+    async def cancel(
+        self, id: str, reason: str = "", *, tx: AsyncTransaction | None = None
+    ) -> RunOutcome:
+        return await self._send(_Request("cancel", id, reason), tx)
 
     async def retry(self, id: str) -> RunOutcome:
-        return await self._client._call(partial(self._request, "retry", id, {}))
+        return await self._send(_Request("retry", id, ""))
 
     async def terminate(self, id: str, reason: str = "") -> RunOutcome:
-        fields = _reason_fields(reason)
-        return await self._client._call(partial(self._request, "terminate", id, fields))
+        return await self._send(_Request("terminate", id, reason))
+
+    async def _send(self, request: _Request, tx: AsyncTransaction | None = None) -> RunOutcome:
+        if tx is not None:
+            await _outbox.insert_async(tx, self.name, [request.row(self.name)])
+            return "done"
+        [result] = (
+            await self._client._state().sender(self.name, _RUNS).send_async([request.record()])
+        )
+        if isinstance(result, ChronosError):
+            raise result
+        return result
 
     async def get(self, id: str) -> RunStatus | None:
         return await self._client._call(partial(self._get, id))
@@ -302,25 +388,30 @@ class AsyncWorkflows(BaseWorkflows):
         return await self._client.drain(handle, **rest)
 
 
-def _start_fields(
-    workflow: Workflow | str, data: object, delay: Duration | None, at: datetime | None
-) -> Json:
-    times = {"delay": delay, "at": at}
-    given = {name: _records.convert(name, one) for name, one in times.items() if one is not None}
-    return given | {"workflow": name_of(workflow), "data": _copy(data)}
+def _start(
+    workflow: Workflow | str,
+    data: object,
+    id: str | None,
+    delay: Duration | None,
+    at: datetime | None,
+) -> _Request:
+    chosen = secrets.token_hex(16) if id is None else id
+    return _Request("start", chosen, name_of(workflow), data, id, delay, at)
 
 
-def _signal_fields(name: str, data: object) -> Json:
-    return {"name": require_name("the signal's name", name), "data": _copy(data)}
+def _signal(id: str, name: str, data: object, key: str | None) -> _Request:
+    if key is not None:
+        require_name("idempotency_key", key)
+    return _Request("signal", id, checked_name("a signal", name), data, key)
 
 
-def _reason_fields(reason: str) -> Json:
-    return {"reason": require_text("reason", reason)}
-
-
-def _copy(data: object) -> Any:
-    """Another task may change the value before a thread sends it."""
-    return decode(value_text("data", data).encode())
+def _retried_failure(values: list[Json]) -> str | None:
+    """Returns the latest error of a step that has no outcome yet."""
+    ended = {v["name"] for v in values if v["kind"] == "outcome" and v["call"] == "step"}
+    for value in reversed(values):
+        if value["kind"] == "failure" and value["name"] not in ended and "error" in value["data"]:
+            return f"step {value['name']!r} has failed: {value['data']['error']}"
+    return None
 
 
 def _deadline(timeout: Duration | None) -> float:

@@ -1,4 +1,4 @@
-"""Lets the concurrent calls of `add` and `cancel` on one queue share requests."""
+"""Lets the concurrent calls of `add`, `cancel` and `signal` on one queue share requests."""
 
 import asyncio
 import contextlib
@@ -6,8 +6,9 @@ import copy
 import threading
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from ._errors import ChronosError, InvalidError, UnavailableError
 from ._http import ATTEMPT_TIMEOUT, Http, queue_path
@@ -19,17 +20,35 @@ _RECORDS_MAX = 1000  # the server's limit for a request
 _BYTES_MAX = 1 << 20  # of a request with several records
 
 
+@dataclass(frozen=True, slots=True)
+class Route[T]:
+    """A route of a queue that takes a list, and responds with a receipt for each element."""
+
+    name: str
+    body_of: Callable[[list[bytes]], bytes]
+    receipts: str  # the field of the response
+    result_of: Callable[[Json, Record], T]
+
+
+def _records_body(records: list[bytes]) -> bytes:
+    # A single record goes without a list, so that an error does not name an index.
+    return records[0] if len(records) == 1 else b'{"records":[%s]}' % b",".join(records)
+
+
+RECORDS = Route("records", _records_body, "receipts", Added._of)
+
+
 class _Ticket:
     """One call of the application. It waits for the future, or else for the lock's release."""
 
     def __init__(self, records: Sequence[Record], future: asyncio.Future[None] | None) -> None:
         self.began, self.future, self.ready = time.monotonic(), future, threading.Lock()
         self.ready.acquire()
-        self.results: dict[int, Result] = {}
+        self.results: dict[int, Any] = {}
         self.size = len(records)
         self.is_over = False  # It has all results, or its caller has left.
 
-    def outcome(self) -> list[Result]:
+    def outcome(self) -> list[Any]:
         return [self.results[index] for index in range(self.size)]
 
 
@@ -44,7 +63,7 @@ class _Entry:
         return self.ticket.is_over or self.index in self.ticket.results
 
 
-class Sender:
+class Sender[T]:
     """Has one request under way. The records that arrive meanwhile form the next one.
 
     A record keeps its place until it has a result, so no later one overtakes its retry. While the
@@ -54,8 +73,9 @@ class Sender:
     has its results, and leaves the rest to a thread of the client.
     """
 
-    def __init__(self, http: Http, queue: str) -> None:
-        self._http, self._queue, self._path = http, queue, queue_path(queue, "records")
+    def __init__(self, http: Http, queue: str, route: Route[T]) -> None:
+        self._http, self._queue, self._route = http, queue, route
+        self._path = queue_path(queue, route.name)
         self._lock = threading.Lock()
         self._progress = threading.Condition(self._lock)
         self._entries: deque[_Entry] = deque()  # the oldest first, including those of the request
@@ -68,10 +88,10 @@ class Sender:
         self._stored_at = 0.0  # when the last request succeeded
         self._finished: list[_Ticket] = []  # whose callers are not yet woken
 
-    def send(self, records: Sequence[Record]) -> list[Result]:
+    def send(self, records: Sequence[Record]) -> list[T | ChronosError]:
         if (thread := threading.get_ident()) in self._inside:
             # A handler of signals or of log lines would wait for the call that it has interrupted.
-            return Sender(self._http, self._queue).send(records)
+            return Sender(self._http, self._queue, self._route).send(records)
         ticket, sends = _Ticket(records, None), False
         try:
             self._inside.add(thread)
@@ -90,7 +110,7 @@ class Sender:
                 self._hand_over()
             self._inside.discard(thread)
 
-    async def send_async(self, records: Sequence[Record]) -> list[Result]:
+    async def send_async(self, records: Sequence[Record]) -> list[T | ChronosError]:
         loop = asyncio.get_running_loop()
         future: asyncio.Future[None] = loop.create_future()
         ticket = _Ticket(records, future)
@@ -212,9 +232,7 @@ class Sender:
         return batch
 
     def _attempt(self, batch: list[_Entry]) -> None:
-        # A single record goes without a list, so that an error does not name an index.
-        body = b",".join([entry.record.body for entry in batch])
-        body = body if len(batch) == 1 else b'{"records":[%s]}' % body
+        body = self._route.body_of([entry.record.body for entry in batch])
         seconds = min(ATTEMPT_TIMEOUT, self._http.settings.timeout)
         try:
             response = self._http.attempt(self._path, body, seconds, self._backoff)
@@ -226,13 +244,13 @@ class Sender:
             if isinstance(error, ChronosError) and error._receipts:
                 self._resolve(batch, error._receipts)
             raise
-        self._resolve(batch, response["receipts"])
+        self._resolve(batch, response[self._route.receipts])
 
     def _resolve(self, batch: list[_Entry], receipts: Sequence[Json]) -> None:
         try:
             for entry, receipt in zip(batch, receipts, strict=True):
                 if "error" not in receipt:
-                    self._settle(entry, Added._of(receipt, entry.record))
+                    self._settle(entry, self._route.result_of(receipt, entry.record))
         except (LookupError, TypeError, ValueError) as error:
             raise ChronosError(f"the response is malformed ({type(error).__name__})") from None
 
@@ -245,7 +263,7 @@ class Sender:
             # Each caller gets its own traceback.
             self._settle(entry, copy.copy(unknown if is_misleading else error))
 
-    def _settle(self, entry: _Entry, result: Result) -> None:
+    def _settle(self, entry: _Entry, result: T | ChronosError) -> None:
         ticket = entry.ticket
         ticket.results.setdefault(entry.index, result)
         if len(ticket.results) == ticket.size and not ticket.is_over:

@@ -11,7 +11,7 @@ from ._handlers import Around, Handle, Handler
 from ._outbox import Transaction
 from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
 from ._runs import Workflows
-from ._sender import Result
+from ._sender import RECORDS, Result
 from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
 from ._workflow import Workflow
@@ -154,7 +154,7 @@ class Queue(BaseQueue):
 
     def _send(self, records: Sequence[Record], tx: Transaction | None) -> Sequence[Result]:
         if tx is None:
-            return self._client._state().sender(self.name).send(records)
+            return self._client._state().sender(self.name, RECORDS).send(records)
         _outbox.insert(tx, self.name, records)
         return [Added(None, False)] * len(records)
 

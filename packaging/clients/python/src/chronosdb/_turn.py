@@ -4,12 +4,14 @@ Each call is a generator, so that threads and coroutines share its rules. It yie
 for, a step's function to call, or None to let other tasks run.
 """
 
+import inspect
 import math
 import random
 import threading
 from collections import defaultdict, deque
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
+from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
@@ -19,7 +21,7 @@ from ._commits import Committer, take
 from ._errors import ChildError, InvalidError, RunCancelled, RunFailed, StepError
 from ._handlers import shorten
 from ._job import Defer, FinalError, Job, RetryError
-from ._records import Duration, Json, check_names, milliseconds_of, require_text
+from ._records import Duration, Json, check_names, is_duration, milliseconds_of, require_text
 from ._settings import log
 from ._values import decode, encode, value_text
 
@@ -32,7 +34,9 @@ _VALUE_BYTES_MAX = 1 << 20
 _PART_ENTRIES_MAX = 500
 _PART_BYTES_MAX = 3 << 19
 
-_stepping: ContextVar[object] = ContextVar("chronosdb_step", default=None)
+# The turn in whose step the caller is, and the attempt of that step.
+_stepping: ContextVar[tuple[object, int]] = ContextVar("chronosdb_step", default=(None, 0))
+_CANCELLED = {"cancelled": True}
 
 
 class StepOptions(TypedDict, total=False):
@@ -78,6 +82,9 @@ class Turn:
 
         self._lock = threading.RLock()
         self._called: set[tuple[str, str]] = set()
+        self._open: dict[tuple[str, str], None] = {}  # the oldest first
+        self._has_raised = False  # The workflow may then have left a call's siblings behind.
+        self._position = _position_of(run["values"])  # until the replay reaches it
         self._revision, self._is_cancelled = run["revision"], run.get("cancelled", False)
         self._has_raised_cancellation = self._cancels_children = False
         self._progress = self._sent_progress = run.get("progress")
@@ -95,19 +102,33 @@ class Turn:
         rules = self._job._step_rules | _rules_of(options)
         if not callable(function):
             raise InvalidError(f"step {name!r} needs a function, as in lambda: send(mail)")
-        outcome = self._begin("step", name)
-        if outcome is None:
-            outcome = yield from self._attempt(name, function, rules)
-        if "error" in outcome:
-            raise StepError(name, outcome["error"])
-        return outcome.get("value")
+        with self._calling("step", name) as stored:
+            outcome = (
+                (yield from self._attempt(name, function, rules)) if stored is None else stored
+            )
+            if outcome == _CANCELLED:
+                # Its siblings get the cancellation too, or end, before any compensation begins.
+                yield None
+                while idle := self._idle:
+                    yield idle
+                self._raise_cancellation()
+            if "error" in outcome:
+                raise StepError(name, outcome["error"])
+            return outcome.get("value")
+
+    def step_attempt(self) -> int:
+        turn, attempt = _stepping.get()
+        if turn is not self:
+            raise InvalidError("run.attempt is read outside a step; read it in the step's function")
+        return attempt
 
     def sleep(self, name: str, duration: Duration) -> Steps[None]:
-        ms = milliseconds_of("duration", duration)
-        if self._begin("sleep", name) is None:
-            self._check_cancellation("sleep", name)
-            yield from self._await_deadline("sleep", name, 0, ms)
-            self._store("sleep", name, {})
+        ms = milliseconds_of(f"the duration of sleep {name!r}", duration)
+        with self._calling("sleep", name) as outcome:
+            if outcome is None:
+                self._check_cancellation("sleep", name)
+                yield from self._await_deadline("sleep", name, 0, ms)
+                self._store("sleep", name, {})
 
     def wait(
         self, name: str, signals: str | Sequence[str], timeout: Duration | None
@@ -117,46 +138,35 @@ class Turn:
         names = [checked_name("a signal", one) for one in ([signals] if given is None else given)]
         if not names:
             raise InvalidError(f"wait {name!r} names no signal; give at least one")
-        outcome = self._begin("wait", name)
-        if outcome is None:
-            with self._lock:
-                found = next((n for n, s in self._signals.items() if s["name"] in names), None)
-                # The compensation must know of a signal that has come before the cancellation.
-                cancellation = self._stored["cancellation", "", ""].get(0)
-                if found is None or (cancellation and cancellation["sequence"] < found):
-                    self._check_cancellation("wait", name)
-                if found is not None:
-                    del self._signals[found]
-            if found is None and ms is not None:
-                yield from self._await_deadline("wait", name, 0, ms)
-            elif found is None:
-                yield from self._suspend()
-            outcome = self._store("wait", name, {} if found is None else {"signal": found})
+        if ms is None and is_duration(signals):
+            right = f"wait({name!r}, {name!r}, timeout={signals!r})"
+            raise InvalidError(f"wait {name!r} has {signals!r} as its signal's name; write {right}")
+        with self._calling("wait", name) as stored:
+            outcome = (yield from self._consume(name, names, ms)) if stored is None else stored
         if "signal" not in outcome:
             return None
         signal = self._run["values"][outcome["signal"]]
         return Signal(signal["name"], signal["data"])
 
+    def _consume(self, name: str, names: list[str], ms: int | None) -> Steps[Json]:
+        found = next((n for n, s in self._signals.items() if s["name"] in names), None)
+        # The compensation must know of a signal that has come before the cancellation.
+        cancellation = self._stored["cancellation", "", ""].get(0)
+        if found is None or (cancellation and cancellation["sequence"] < found):
+            self._check_cancellation("wait", name)
+        if found is not None:
+            del self._signals[found]
+            return self._store("wait", name, {"signal": found})
+        yield from self._suspend() if ms is None else self._await_deadline("wait", name, 0, ms)
+        return self._store("wait", name, {})
+
     def map(self, name: str, workflow: str, items: Iterable[object]) -> Steps[list[Any]]:
         if isinstance(items, str | bytes | set | frozenset) or not isinstance(items, Iterable):
             raise InvalidError(f"map {name!r} has got a {type(items).__name__}; give a list")
-        outcome = self._begin("map", name)
-        ended = self._stored["child", "map", name]
-        started = sum(group["data"] for group in self._stored["children", "map", name].values())
-        if outcome is None:
-            rest = deque(_fit(f"an item of map {name!r}", one) for one in list(items)[started:])
-            while rest and not self._must_cancel():
-                data = take(rest, _size, _PART_ENTRIES_MAX, _PART_BYTES_MAX)
-                group = {"name": name, "index": started, "workflow": workflow, "data": data}
-                yield from self._commit({"children": [group]})
-                self._check_turn()
-                started += len(data)
-            if len(ended) < started:
-                self._cancels_children |= self._must_cancel()
-                yield from self._suspend()
-            self._check_cancellation("map", name)
-            self._store("map", name, {})
-        children = [ended[index] for index in range(started)]
+        with self._calling("map", name) as outcome:
+            if outcome is None:
+                yield from self._join(name, workflow, items)
+        children = [one for _, one in sorted(self._stored["child", "map", name].items())]
         results = [
             one["data"] if one["state"] == "completed" else run_failure(one["state"], one["data"])
             for one in children
@@ -164,6 +174,21 @@ class Turn:
         if any(one["state"] != "completed" for one in children):
             raise ChildError(name, results)
         return results
+
+    def _join(self, name: str, workflow: str, items: Iterable[object]) -> Steps[None]:
+        started = sum(group["data"] for group in self._stored["children", "map", name].values())
+        rest = deque(_fit(f"an item of map {name!r}", one) for one in list(items)[started:])
+        while rest and not self._must_cancel():
+            data = take(rest, _size, _PART_ENTRIES_MAX, _PART_BYTES_MAX)
+            group = {"name": name, "index": started, "workflow": workflow, "data": data}
+            yield from self._commit({"children": [group]})
+            self._check_turn()
+            started += len(data)
+        if len(self._stored["child", "map", name]) < started:
+            self._cancels_children |= self._must_cancel()
+            yield from self._suspend()
+        self._check_cancellation("map", name)
+        self._store("map", name, {})
 
     def progress(self, value: object) -> None:
         if not self._is_over:
@@ -181,6 +206,10 @@ class Turn:
             timers = sorted(self._timers, key=lambda timer: timer["after_ms"])[:_PART_ENTRIES_MAX]
             last = {"suspend": {"timers": timers}, "cancel_children": self._cancels_children}
         elif not self._verdict and not self._job.stop_reason:
+            if error is None and self._position and self._must_cancel():
+                text = "run %s ends as cancelled without compensation, because %s %r is gone"
+                log.warning(text, self.id, *self._position)
+                error = RunCancelled()
             try:
                 last = _end_of(result, error)
             except InvalidError as unfit:
@@ -194,21 +223,42 @@ class Turn:
     def check_job(self) -> None:
         self._job.check()
 
-    def _begin(self, call: str, name: str) -> Json | None:
-        """Returns the call's stored outcome."""
+    @contextmanager
+    def _calling(self, call: str, name: str) -> Iterator[Json | None]:
+        """Yields the call's stored outcome."""
         self._check_turn()
         checked_name(f"a {call}", name)
-        if _stepping.get() is self:
+        if _stepping.get()[0] is self:
             raise InvalidError(f"{call} {name!r} is inside a step; calls do not nest")
         with self._lock:
-            if (call, name) in self._called:
-                raise InvalidError(f"{call} {name!r} is repeated; give each call a name of its own")
-            self._called.add((call, name))
-        stored = self._stored["outcome", call, name].get(0)
-        if stored and stored["data"].get("cancelled"):
-            self._has_raised_cancellation = True
-            raise RunCancelled
-        return stored["data"] if stored else None
+            self._enter(call, name)
+        try:
+            outcome = self._stored["outcome", call, name].get(0, {}).get("data")
+            if outcome == _CANCELLED and call != "step":
+                self._raise_cancellation()
+            yield outcome
+        except BaseException:
+            self._has_raised = True
+            raise
+        finally:
+            with self._lock:
+                del self._open[call, name]
+
+    def _enter(self, call: str, name: str) -> None:
+        if (call, name) in self._called:
+            raise InvalidError(f"{call} {name!r} is repeated; give each call a name of its own")
+        other = next(iter(self._open), None)
+        if other and not (other[0] == "step" and (call == "step" or self._has_raised)):
+            error = InvalidError(
+                f"{call} {name!r} began before {other[0]} {other[1]!r} had ended, and only steps "
+                "may run concurrently; await one after the other, or make them children of one map"
+            )
+            self._abandon(error)  # The other call would suspend the run, and hide the error.
+            raise error
+        self._called.add((call, name))
+        self._open[call, name] = None
+        if self._position == (call, name):
+            self._position = None
 
     def _check_turn(self) -> None:
         self._job.check()
@@ -218,12 +268,17 @@ class Turn:
     def _must_cancel(self) -> bool:
         return self._is_cancelled and not self._has_raised_cancellation
 
+    def _must_cancel_step(self) -> bool:
+        return self._must_cancel() and not self._position
+
     def _check_cancellation(self, call: str, name: str) -> None:
-        with self._lock:
-            if self._must_cancel():
-                self._has_raised_cancellation = True
-                self._store(call, name, {"cancelled": True})
-                raise RunCancelled
+        if self._must_cancel():
+            self._store(call, name, _CANCELLED)
+            self._raise_cancellation()
+
+    def _raise_cancellation(self) -> NoReturn:
+        self._has_raised_cancellation = True
+        raise RunCancelled
 
     def _store(self, call: str, name: str, outcome: Json) -> Json:
         """Returns a copy, which the workflow may change before the commit."""
@@ -233,7 +288,10 @@ class Turn:
         return copy
 
     def _attempt(self, name: str, function: Callable[[], object], rules: Json) -> Steps[Json]:
-        self._check_cancellation("step", name)
+        if self._position:
+            yield None  # It may be a concurrent step.
+        if self._must_cancel_step():
+            return self._store("step", name, _CANCELLED)
         failures = self._stored["failure", "step", name]
         index = max(failures, default=0)
         used = sum("deferred" not in failure["data"] for failure in failures.values())
@@ -246,7 +304,8 @@ class Turn:
             if self._job._is_worker_stopping():
                 self._abandon(Defer("0s"))
             self._check_turn()
-            self._check_cancellation("step", name)
+            if self._must_cancel_step():
+                return self._store("step", name, _CANCELLED)
             outcome, wait_ms = yield from self._call(name, function, rules, used + 1)
             if wait_ms is None:
                 return self._store("step", name, outcome)
@@ -265,7 +324,7 @@ class Turn:
         self, name: str, function: Callable[[], object], rules: Json, attempt: int
     ) -> Steps[tuple[Json, int | None]]:
         """Returns what to store, and the wait before the next attempt if there is one."""
-        token = _stepping.set(self)
+        token = _stepping.set((self, attempt))
         try:
             value = yield function
         except Exception as error:
@@ -275,8 +334,17 @@ class Turn:
             return _judge(error, rules, attempt)
         finally:
             _stepping.reset(token)
+        what = f"the result of step {name!r}"
         try:
-            return _fit(f"the result of step {name!r}", value, key="value"), None
+            if inspect.iscoroutine(value):
+                value.close()
+                raise InvalidError(f"step {name!r} is async; make its workflow an async def")
+            text = value_text(what, value)
+        except InvalidError as bug:
+            self._abandon(FinalError(str(bug)))  # Each further attempt would repeat its effect.
+            raise _TurnOver from None
+        try:
+            return decode(limited(what, f'{{"value":{text}}}')), None
         except InvalidError as unfit:
             log.warning("run %s: %s", self.id, unfit)
             return {"error": _text_of(unfit)}, None
@@ -377,14 +445,32 @@ def _size(value: object) -> int:
     return len(encode(value))
 
 
-def _fit(what: str, value: object, limit: int = _VALUE_BYTES_MAX, key: str | None = None) -> Any:
-    """Returns the value as a replay would get it, in an object if there is a `key`."""
-    text = value_text(what, value)
-    raw = (text if key is None else f'{{"{key}":{text}}}').encode()
-    if len(raw) > limit:
+def _fit(what: str, value: object, limit: int = _VALUE_BYTES_MAX) -> Any:
+    """Returns the value as a replay would get it."""
+    return decode(limited(what, value_text(what, value), limit))
+
+
+def limited(what: str, text: str, limit: int = _VALUE_BYTES_MAX) -> bytes:
+    if len(raw := text.encode()) > limit:
         advice = "store it elsewhere, and pass its name"
         raise InvalidError(f"{what} has {len(raw)} bytes, and the limit is {limit}; {advice}")
-    return decode(raw)
+    return raw
+
+
+def _position_of(values: list[Json]) -> tuple[str, str] | None:
+    """Returns the call that a cancelled run had reached. A deploy has added any new step before it.
+
+    Such a step is spared, because it may be outside the code that compensates.
+    """
+    last = position = None
+    for value in values:
+        if value["kind"] == "cancellation":
+            position = last
+        elif value["kind"] == "outcome" and value["data"] == _CANCELLED:
+            return value["call"], value["name"]
+        elif value.get("call"):
+            last = value["call"], value["name"]
+    return position
 
 
 def _text_of(error: BaseException) -> str:

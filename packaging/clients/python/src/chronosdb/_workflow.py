@@ -58,6 +58,11 @@ class _BaseRun:
         self.version = turn.version
         """The version of the workflow with which the run has begun."""
 
+    @property
+    def attempt(self) -> int:
+        """The attempt of the step whose function reads it, from 1."""
+        return self._turn.step_attempt()
+
     def progress(self, value: object) -> None:
         """Sets what `get` shows from the next commit on, as up to 1 KiB of JSON."""
         self._turn.progress(value)
