@@ -77,6 +77,7 @@ func (q *queue) restore(rng *rand.Rand, _ *harness.Server) {
 		return err
 	})
 	q.startLoad()
+	q.await("commit", q.count("commit")+commitsMax) // This may be the last fault.
 }
 
 // command runs chronos, and returns its output.
