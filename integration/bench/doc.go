@@ -36,7 +36,8 @@
 //     lateness, which is the time from a scheduled record's due time to its arrival at a consumer.
 //
 // BullMQ and asynq are libraries. Their server is Redis, which syncs before each response, and a
-// separate program generates their load (jobs_peers.go).
+// separate program generates their load (jobs_peers.go). So it is with DBOS on PostgreSQL, and with
+// Temporal (workflows_peers.go).
 //
 // A row can keep its data on tmpfs, or on the emulated cloud disk of package volume.
 //

@@ -49,7 +49,7 @@ type driverResult struct {
 	Jobs    int             `json:"jobs"`
 	Elapsed time.Duration   `json:"elapsed"`
 	Overran time.Duration   `json:"overran"` // by how much adding the jobs has exceeded the lead time
-	Late    []time.Duration `json:"late"`    // from each job's due time to its start
+	Late    []time.Duration `json:"late"`    // from each job's due time to its start, or a run's latency
 }
 
 // driverTuning has the flags with which each peer did best. BullMQ starts delayed jobs sooner with
@@ -112,34 +112,44 @@ func (b *bench) driver(name string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the driver of %s: %w", name, err)
 	}
-	if name == chronosName {
-		dir, source := filepath.Join(b.dir, "client"), filepath.Join(root, "integration", "bullmq")
-		err := errors.Join(appclients.Node.Install(dir), copyFiles(dir, source, "chronos.js", "load.js"))
-		if err != nil {
-			return nil, err
-		}
-		b.drivers[name] = []string{"node", filepath.Join(dir, "chronos.js")}
-		return b.drivers[name], nil
-	}
-	source := filepath.Join(root, "integration", strings.ToLower(name))
-	path := filepath.Join(b.dir, name)
-	line, setup := []string{path}, exec.Command("go", "build", "-o", path, ".")
-	setup.Dir = source
-	if name == bullMQName { // The packages are installed outside the repository.
-		line = []string{"node", filepath.Join(path, "driver.js")}
-		setup = exec.Command("npm", "ci", "--omit=dev", "--ignore-scripts", "--prefer-offline",
-			"--no-audit", "--no-fund")
-		setup.Dir, err = path, copyFiles(path, source, "package.json", "package-lock.json",
-			"driver.js", "load.js")
-	}
+	// The packages are installed outside the repository.
+	dir, err := filepath.Abs(filepath.Join(b.dir, "driver-"+name))
 	if err != nil {
 		return nil, err
 	}
-	if out, err := setup.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("prepare the driver of %s: %s: %w\n%s", name, setup, err, out)
+	line, err := installDriver(name, filepath.Join(root, "integration"), dir)
+	if err != nil {
+		return nil, fmt.Errorf("prepare the driver of %s: %w", name, err)
 	}
 	b.drivers[name] = line
 	return line, nil
+}
+
+// installDriver installs a driver from the directory integration in dir, and returns its command.
+func installDriver(name, integration, dir string) ([]string, error) {
+	bullMQ, engines := filepath.Join(integration, "bullmq"), filepath.Join(integration, "engines")
+	source, programs := engines, []string{"dbos.js"}
+	switch name {
+	case asynqName:
+		return []string{dir}, runTool("go", "-C", filepath.Join(integration, name), "build", "-o", dir)
+	case chronosName:
+		return []string{"node", filepath.Join(dir, "chronos.js")},
+			errors.Join(appclients.Node.Install(dir), copyFiles(dir, bullMQ, "chronos.js", "load.js"))
+	case pythonName:
+		return []string{"python3", filepath.Join(dir, "chronos.py")},
+			errors.Join(appclients.Python.Install(dir), copyFiles(dir, engines, "chronos.py"))
+	case bullMQName:
+		source, programs = bullMQ, []string{"driver.js"}
+	case temporalName:
+		programs = []string{"temporal.js", "temporal-workflow.js"}
+	}
+	err := errors.Join(copyFiles(dir, bullMQ, "load.js"), copyFiles(dir, source, programs...),
+		copyFiles(dir, source, "package.json", "package-lock.json"))
+	if err != nil {
+		return nil, err
+	}
+	return []string{"node", filepath.Join(dir, programs[0])}, runTool("npm", "ci", "--prefix", dir,
+		"--omit=dev", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund")
 }
 
 func copyFiles(to, from string, names ...string) error {

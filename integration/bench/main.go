@@ -34,7 +34,7 @@ type bench struct {
 	kafka  string           // Kafka's class path; empty until the jars are fetched
 	// kafkaTools is the class path of Kafka's command-line tools, once they are fetched.
 	kafkaTools string
-	// drivers has the command lines of the drivers of BullMQ and asynq, once they are prepared.
+	// drivers has the command lines of the drivers in other programs, once they are prepared.
 	drivers map[string][]string
 	// longestLoad has the duration of the longest timedLoad of the current row, by binary.
 	longestLoad map[string]time.Duration

@@ -16,9 +16,12 @@ import (
 // options holds the command-line flags, which register describes.
 type options struct {
 	only                  []*regexp.Regexp
+	with                  *regexp.Regexp
 	bin, against          string
 	withKafka             bool
 	withRedis, withSynced bool
+	withDBOS              bool
+	withTemporal          bool
 	withNoise             bool
 	driverFlags           string
 	runs                  int
@@ -44,6 +47,7 @@ type options struct {
 	storage   storageOptions
 	cluster   struct{ partitions, beside, idle, pending, missedMiB int }
 	operate   struct{ movedMB, regrouped, drained int }
+	workflows struct{ sleeping, calls int }
 	console   struct {
 		pending, partitions int
 		keep                string
@@ -66,6 +70,13 @@ func (o *options) register(f *flag.FlagSet) {
 	f.BoolVar(&o.withKafka, "kafka", false, "include Apache Kafka; needs Java and Maven")
 	f.BoolVar(&o.withSynced, "synced", false, "also run Kafka with a sync for each write")
 	f.BoolVar(&o.withRedis, "redis", false, "include BullMQ and asynq; needs redis-server and npm")
+	f.BoolVar(&o.withDBOS, "dbos", false, "include DBOS; needs PostgreSQL and npm")
+	f.BoolVar(&o.withTemporal, "temporal", false, "include Temporal; needs temporal and npm")
+	f.Func("with", "compare chronos only with the servers whose names match this `regexp`",
+		func(text string) (err error) {
+			o.with, err = regexp.Compile("(?i)" + text)
+			return err
+		})
 	f.StringVar(&o.driverFlags, "redis-tuning", "",
 		"flags that override the tuning of the job drivers, such as '--workers 4 --concurrency 64'")
 	f.IntVar(&o.runs, "runs", 0, "runs per row and server (default 3, or 6 with -against and -noise)")
@@ -85,7 +96,10 @@ func (o *options) register(f *flag.FlagSet) {
 	f.IntVar(&o.ids.bytes, "id-bytes", load.IDBytes,
 		"length of the schedule IDs in the rows that only accept records, such as bulk and pending")
 	f.IntVar(&o.ids.prefix, "id-prefix", 0, "length of the prefix that those IDs share")
+	o.registerSizes(f)
+}
 
+func (o *options) registerSizes(f *flag.FlagSet) {
 	o.reminders.register(f)
 	o.storage.register(f)
 	s, c := &o.schedules, &o.cluster
@@ -110,6 +124,8 @@ func (o *options) register(f *flag.FlagSet) {
 	o.relayedMB = intList{1000, 10_000}
 	f.Var(&o.relayedMB, "relay-mb", "comma-separated sizes in MB of the relay rows")
 	f.IntVar(&o.tieredMB, "tier-mb", 2000, "MB in the tier rows; tier/memory grows to ten times that")
+	f.IntVar(&o.workflows.sleeping, "sleeping-runs", 1_000_000, "sleeping runs in the workflow rows")
+	f.IntVar(&o.workflows.calls, "run-calls", 500, "steps or children of the smaller growing run")
 	f.IntVar(&o.console.pending, "console-pending", 10_000_000, "pending records in the console row")
 	f.IntVar(&o.console.partitions, "console-partitions", 5000, "partitions in the console row")
 	f.StringVar(&o.console.keep, "console-keep", "",
@@ -145,6 +161,8 @@ func (o *options) parse(args []string) error {
 		o.restoredMB = intList{min(o.restoredMB[0], 64)}
 		o.relayedMB = intList{min(o.relayedMB[0], 200)}
 		o.tieredMB = min(o.tieredMB, tieredMBMin)
+		o.workflows.sleeping = min(o.workflows.sleeping, 5000)
+		o.workflows.calls = min(o.workflows.calls, 20)
 		o.console.pending = min(o.console.pending, 100_000)
 		o.console.partitions = min(o.console.partitions, 100)
 	}
@@ -156,7 +174,7 @@ func (o *options) parse(args []string) error {
 	case f.NArg() != 0:
 		return fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case min(o.runs, s.burst, s.batches, c.beside, c.idle, c.pending, c.missedMiB) < 1,
-		!o.reminders.isValid(), !o.storage.isValid(),
+		!o.reminders.isValid(), !o.storage.isValid(), min(o.workflows.sleeping, o.workflows.calls) < 1,
 		min(op.movedMB, op.regrouped, op.drained) < 1, o.seconds <= 0, min(s.length, s.spread) <= 0:
 		return errors.New("counts, sizes and durations must be greater than 0")
 	case !o.ids.isValid():

@@ -25,6 +25,7 @@ const (
 	suiteSustained = "sustained/" // producers at full speed, compared with Kafka
 	suiteStorage   = "storage/"   // backlogs, checkpoints, disk space and starts
 	suiteTier      = "tier/"      // tiered storage, with a slow store
+	suiteWorkflows = "workflows/" // runs, compared with BullMQ, DBOS and Temporal
 )
 
 // clusterPartitions makes each of three brokers the leader of two partitions.
@@ -85,6 +86,7 @@ func (b *bench) rows() (all []row) {
 	add(suiteTier, b.tierProduceRows(), b.tierRows())
 	add(suiteSecure, b.secureRows())
 	add(suiteJobs, b.jobRows(), b.namedJobRows(), b.scrapeRows())
+	add(suiteWorkflows, b.workflowRows())
 	add(suiteConsole, b.consoleRows())
 	add(suiteRelay, b.relayRows())
 	return all

@@ -21,11 +21,15 @@ const (
 	singleName     = "one node"    // the binary under test as a single node, in cluster rows
 	noACLsName     = "ACLs off"    // the binary under test with TLS and SCRAM only
 	unorderedName  = "unordered"   // the binary under test, for a group without ordering by key
+	brokersName    = "3 brokers"   // the binary under test as a cluster, in workflow rows
+	pythonName     = "Python"      // the binary under test with the Python library
 	periodicName   = "chronos periodic"
 	kafkaName      = "Kafka default"
 	kafkaSyncName  = "Kafka flush"
 	bullMQName     = "BullMQ"
 	asynqName      = "asynq"
+	dbosName       = "DBOS"
+	temporalName   = "Temporal"
 	dropName       = "drop"
 	dropSyncName   = "drop + fdatasync" // the lower bound of a synchronous produce
 	timerName      = "bare timer"       // the lower bound of lateness
@@ -38,6 +42,8 @@ const (
 	kindChronos serverKind = iota + 1
 	kindKafka
 	kindRedis
+	kindPostgres
+	kindTemporal
 	kindDrop
 	kindTimer
 )
@@ -57,10 +63,14 @@ var servers = []server{
 	{singleName, kindChronos, true},
 	{noACLsName, kindChronos, true},
 	{unorderedName, kindChronos, true},
+	{brokersName, kindChronos, true},
+	{pythonName, kindChronos, true},
 	{kafkaName, kindKafka, false},
 	{kafkaSyncName, kindKafka, true},
 	{bullMQName, kindRedis, true},
 	{asynqName, kindRedis, true},
+	{dbosName, kindPostgres, true},
+	{temporalName, kindTemporal, true},
 	{dropName, kindDrop, false},
 	{periodicName, kindChronos, false},
 	{dropSyncName, kindDrop, true},
@@ -87,6 +97,8 @@ func (b *bench) serversFor(r row) []server {
 	}
 	return slices.DeleteFunc(slices.Clone(servers), func(s server) bool {
 		return s.name != chronosName && !slices.Contains(r.with, s.name) ||
+			s.name != chronosName && b.with != nil && !b.with.MatchString(s.name) ||
+			s.kind == kindPostgres && !b.withDBOS || s.kind == kindTemporal && !b.withTemporal ||
 			s.kind == kindKafka && !b.withKafka ||
 			s.kind == kindRedis && !b.withRedis || s.name == otherAgainName && !b.withNoise ||
 			s.name == kafkaSyncName && !b.withSynced
@@ -95,7 +107,8 @@ func (b *bench) serversFor(r row) []server {
 
 // start starts a server for a row on empty data directories, as one node or as a cluster.
 func (b *bench) start(s server, r row) (*target, error) {
-	if r.suite == suiteCluster && s.name != singleName || r.suite == suiteOperate || r.brokers > 0 {
+	if r.suite == suiteCluster && s.name != singleName || r.suite == suiteOperate || r.brokers > 0 ||
+		s.name == brokersName {
 		return b.startCluster(s, r)
 	}
 	peers, err := freeAddrs(1)
@@ -162,6 +175,10 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 		err = b.prepareKafka(t, node, peers)
 	case kindRedis:
 		err = prepareRedis(t)
+	case kindPostgres:
+		err = preparePostgres(t)
+	case kindTemporal:
+		err = prepareTemporal(t)
 	case kindDrop:
 		l.Binary, err = os.Executable()
 		l.Args = []string{dropArgument, t.addr, t.web}

@@ -72,6 +72,9 @@ func (t *target) nodes() []*target {
 // killAndRemove kills all nodes, because a clean shutdown can be slow, and deletes their data.
 func killAndRemove(t *target) (err error) {
 	for _, n := range t.nodes() {
+		if n.kind == kindPostgres { // SIGKILL would leave its shared memory behind.
+			err = errors.Join(err, n.Stop())
+		}
 		n.Kill()
 	}
 	for _, n := range t.nodes() {

@@ -3,9 +3,19 @@
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Queue, Worker } from "bullmq";
+import { Queue, QueueEvents, Worker } from "bullmq";
 
-import { NANOS_PER_MS, QUEUE, callConcurrently, fail, main, now, timeMiddle } from "./load.js";
+import {
+  NANOS_PER_MS,
+  QUEUE,
+  STEPS,
+  callConcurrently,
+  fail,
+  main,
+  now,
+  repeatRuns,
+  timeMiddle,
+} from "./load.js";
 
 /** @typedef {import("./load.js").Load} Load */
 /** @typedef {import("./load.js").Result} Result */
@@ -292,4 +302,26 @@ async function mix(load) {
   return { jobs, elapsed: Math.round((end - from) * NANOS_PER_MS), late };
 }
 
-await main({ add, enqueue, work, delay, fill, timeouts, mix });
+/**
+ * A run is one job, which stores each step's result in its data so that a retry resumes there.
+ * @param {Load} load
+ * @returns {Promise<Result>}
+ */
+async function runs(load) {
+  const { connection, concurrency } = load;
+  /** @param {import("bullmq").Job<{count: number}>} job */
+  async function takeSteps(job) {
+    while (job.data.count < STEPS) await job.updateData({ count: job.data.count + 1 });
+    return job.data.count;
+  }
+  new Worker(QUEUE, takeSteps, { connection, concurrency }).on("error", fail);
+  const queue = new Queue(QUEUE, { connection }).setMaxListeners(0);
+  const events = new QueueEvents(QUEUE, { connection });
+  await events.waitUntilReady();
+  return repeatRuns(load, async () => {
+    const job = await queue.add(QUEUE, { count: 0 });
+    return job.waitUntilFinished(events);
+  });
+}
+
+await main({ add, enqueue, work, delay, fill, timeouts, mix, runs });

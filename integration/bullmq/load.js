@@ -1,11 +1,15 @@
-// The command line and the timing that the drivers of BullMQ and of ChronosDB share.
+// The command line and the timing that the benchmark's JavaScript drivers share.
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
 export const QUEUE = "bench";
 export const NANOS_PER_MS = 1e6;
+export const STEPS = 3;
+const ROUNDS_MIN = 3;
 
 /**
  * @typedef {object} Load
+ * @property {string} address HOST:PORT, or several with commas
  * @property {{host: string, port: number}} connection
  * @property {string} payload
  * @property {number} jobs
@@ -41,6 +45,45 @@ export async function callConcurrently(load, call) {
   }
   await Promise.all(Array.from({ length: load.producers }, repeat));
   return { jobs, elapsed: Math.round((now() - began) * NANOS_PER_MS) };
+}
+
+/**
+ * Has load.producers callers repeat a run until the process ends. The warm-up and the measurement
+ * each take load.seconds, and at least ROUNDS_MIN runs per caller: a slow system ends them in waves.
+ * @param {Load} load
+ * @param {() => Promise<unknown>} run resolves to the number of steps that it has taken
+ * @returns {Promise<Result>}
+ */
+export async function repeatRuns(load, run) {
+  /** @type {number[]} */
+  let late = [];
+  async function runOnce() {
+    const began = now();
+    const result = await run();
+    if (result !== STEPS) fail(`a run has returned ${result}, not ${STEPS}`);
+    late.push(Math.round((now() - began) * NANOS_PER_MS));
+  }
+  async function repeat() {
+    for (;;) await runOnce();
+  }
+  /** @returns {Promise<Result>} */
+  async function measure() {
+    late = [];
+    const began = now();
+    await sleep(load.seconds * 1000);
+    while (late.length < ROUNDS_MIN * load.producers) await sleep(10);
+    return { jobs: late.length, elapsed: Math.round((now() - began) * NANOS_PER_MS), late };
+  }
+  await runOnce();
+  for (let caller = 0; caller < load.producers; caller++) repeat().catch(fail);
+  await measure();
+  report({});
+  return measure();
+}
+
+/** @param {Result} result */
+export function report(result) {
+  console.log(JSON.stringify(result));
 }
 
 /**
@@ -99,7 +142,9 @@ export async function main(commands) {
     fail(`usage: node DRIVER ${Object.keys(commands).join("|")} HOST:PORT [flags]`);
   }
   const [host, port] = address.split(":");
+  process.once("SIGTERM", () => process.exit(1)); // Only an exit writes the profile of --cpu-prof.
   const result = await commands[command]({
+    address,
     connection: { host, port: Number(port) },
     payload: values.payload,
     jobs: Number(values.jobs),
@@ -113,5 +158,5 @@ export async function main(commands) {
     workers: Number(values.workers),
     concurrency: Number(values.concurrency),
   });
-  console.log(JSON.stringify(result));
+  report(result);
 }
