@@ -197,7 +197,8 @@ func TestWorkflowQueueCommands(t *testing.T) {
 		"!queue create billing", "queue describe billing", "run start billing dunning --id a --in 1h",
 		"run signal billing b paid", "queue list", "queue describe billing", "queue config billing --retention 2d",
 		"!queue config billing --workflows=false", "!queue config billing --ordered", "queue config billing --attempts 3",
-		"queue delete billing --dry-run", "queue delete billing --yes", "queue list")
+		"queue delete billing --dry-run", "queue delete billing --yes", "queue list",
+		"queue create billing --workflows --partitions 1 -o json", "queue create mails --partitions 1", "queue list -o json")
 	s.goldenRuns("queue_workflows.txt")
 }
 
@@ -211,14 +212,15 @@ func TestDumpShowsFacts(t *testing.T) {
 	if err := s.client.ProduceSync(t.Context(), start).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	s.expect("run terminate billing a", "run delete billing a")
+	s.expect("run signal billing a paid", "run terminate billing a --reason late", "run delete billing a")
 	s.server.stop(t, syscall.SIGTERM)
 	code, out, notices := run(t, command(t, "log", "dump", "--records", dir))
 	for _, want := range []string{
 		`action=request .* key=a .*chronos-run-start=dunning`,
 		`action=keep .* fact=ha bytes=\d+ run=a workflow=dunning state=open values=1 `,
 		`action=keep .* run=a workflow=dunning state=terminated`, `action=forget .*\n +forgotten fact=`,
-		`forgotten fact=ha\n`,
+		`forgotten fact=ha\n`, ` run=a sequence=1 holds=signal name=paid `, ` run=a sequence=\d holds=result value=.*late`,
+		` run=a state=open due_ms=\d{13}\n`, ` fact=c .* open=1 stalled=0 `, ` source_partition=0 source_epoch=\d`,
 	} {
 		if code != 0 || !regexp.MustCompile(want).MatchString(out) {
 			t.Fatalf("exit %d, want %s in\n%s%s", code, want, out, notices)

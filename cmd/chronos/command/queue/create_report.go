@@ -30,6 +30,12 @@ type report struct {
 // print describes a plan that was applied, or that a dry run has validated.
 func (r report) print() error {
 	defer r.Warn(queue.Texts(r.plan.Warnings)...)
+	if r.JSON && r.holdsRuns() {
+		return r.Object(struct {
+			*queue.Plan
+			DeadLetters *queue.Part `json:"dead_letter_topic,omitempty"` // hides the plan's empty one
+		}{Plan: r.plan})
+	}
 	if r.JSON {
 		return r.Object(r.plan)
 	}

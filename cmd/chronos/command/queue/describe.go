@@ -112,13 +112,11 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 	})
 }
 
-// runCounts returns nil unless the text output is that of a workflow queue. Only the route for its
-// runs tells it from another group without a dead-letter topic.
+// runCounts returns nil unless the text output is that of a workflow queue.
 func (s *shareCommand) runCounts(
 	ctx context.Context, p *output.Printer, group string, d *httpapi.Share,
 ) map[run.State]int64 {
-	if p.JSON || d.DeadLetterTopic != "" || d.HidesDeadLetterTopic || len(d.Partitions) == 0 ||
-		d.Partitions[0].Topic != group {
+	if p.JSON || !d.HoldsRuns {
 		return nil
 	}
 	var a httpapi.RunCounts
@@ -128,6 +126,9 @@ func (s *shareCommand) runCounts(
 }
 
 func runsText(counts map[run.State]int64) string {
+	if counts == nil {
+		return "unknown"
+	}
 	var parts []string
 	for _, state := range run.States {
 		if counts[state] > 0 {
@@ -139,7 +140,7 @@ func runsText(counts map[run.State]int64) string {
 
 func printShare(p *output.Printer, group string, d *httpapi.Share, runs map[run.State]int64) error {
 	deadLetters := "no dead-letter topic"
-	if runs != nil {
+	if d.HoldsRuns {
 		deadLetters = "a workflow queue, whose jobs are the turns of its runs\nruns: " + runsText(runs)
 	} else if d.DeadLetterTopic != "" {
 		deadLetters = "dead letters go to " + output.Graphic(d.DeadLetterTopic)

@@ -176,8 +176,8 @@ An HTTP worker counts in WORKERS until about 30 seconds after its last request, 
 exited. If the queue has no Kafka workers, the last one also counts while a job is running, and for
 30 seconds after that.
 
-The jobs of a workflow queue are the turns of its active runs, and none is ever dead. chronos queue
-describe counts its runs, including the stalled ones.`
+The column KIND appears if there is a workflow queue. Its jobs are the turns of its active runs, and
+none is ever dead. chronos queue describe counts its runs, including the stalled ones.`
 
 func (s *shareCommand) newQueueList() *cobra.Command {
 	return s.NewHTTPCommand(&cobra.Command{
@@ -222,6 +222,9 @@ func printQueues(p *output.Printer, all []httpapi.ShareListed, gap error) error 
 	head := []string{
 		"QUEUE", "WORKERS", "READY", "RUNNING", "RETRYING", "BLOCKED", "DEAD", "PAUSED", "LIMITS",
 	}
+	if slices.ContainsFunc(all, func(g httpapi.ShareListed) bool { return g.HoldsRuns }) {
+		head = append(head, "KIND")
+	}
 	return output.PartialList(p, all, gap, none, head, func(g httpapi.ShareListed) []string {
 		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
 		row := []string{output.NameCell(string(id)), "-", "-", "-", "-", "-", "-"}
@@ -234,6 +237,7 @@ func printQueues(p *output.Printer, all []httpapi.ShareListed, gap error) error 
 				row[2] += " or more"
 			}
 		}
-		return append(row, map[bool]string{false: "no", true: "yes"}[g.Paused], g.Limits.String())
+		return append(row, map[bool]string{false: "no", true: "yes"}[g.Paused], g.Limits.String(),
+			map[bool]string{false: "jobs", true: "workflows"}[g.HoldsRuns])[:len(head)]
 	})
 }

@@ -4427,6 +4427,7 @@ components:
               group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
               state: { type: string, x-extensible-enum: [Empty, Stable] }
               paused: { type: boolean, description: Absent unless the group is paused }
+              workflows: { type: boolean, description: Absent unless it is a workflow queue whose topic the caller may describe }
               blocked: { type: integer, format: int64, description: Jobs that wait for an earlier job with the same key; absent if there are none }
               limits:
                 description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group
@@ -4445,6 +4446,7 @@ components:
         group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
         state: { type: string, x-extensible-enum: [Empty, Stable] }
         paused: { type: boolean, description: Absent unless the group is paused }
+        workflows: { type: boolean, description: Absent unless it is a workflow queue whose topic the caller may describe }
         blocked: { type: integer, format: int64, description: Jobs that wait for an earlier job with the same key; absent if there are none }
         limits:
           description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group

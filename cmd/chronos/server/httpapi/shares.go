@@ -56,7 +56,7 @@ func keepGroupEscaped(r *http.Request) *http.Request {
 }
 
 // queueActions are the routes below /v1/queues/{topic} that address the topic, not a group.
-var queueActions = []string{"records", "run", "runs", "runs/count"}
+var queueActions = []string{"records", "run", "runs", "runs/count", "runs/wait"}
 
 // sharesPathOf makes /v1/queues another name of /v1/shares, apart from its own routes.
 func sharesPathOf(method, path string) string {
@@ -101,6 +101,8 @@ type ShareListed struct {
 	State   string `json:"state"`
 	Paused  bool   `json:"paused,omitempty"`
 	Blocked int64  `json:"blocked,omitempty"` // sum of the partitions
+	// HoldsRuns is set for a workflow queue, if the caller may describe its topic.
+	HoldsRuns bool `json:"workflows,omitempty"`
 	// Limits is nil if the group has none, or if the caller may not read its configs.
 	Limits *ShareLimits `json:"limits,omitempty"`
 	// A list has these fields on request. Share has Jobs, and replaces the count with a list.
@@ -116,6 +118,8 @@ func (c *call) shareListed(group, state string, s *queues.Settings) ShareListed 
 	if queue.HasLimits(s) && c.sees(acl.DescribeConfigs, acl.OfGroup(group)) {
 		l.Limits = new(queue.LimitsOf(s))
 	}
+	l.HoldsRuns = c.Runs != nil && c.Runs.IsWorkflowQueue(group) &&
+		c.sees(acl.Describe, acl.OfTopic(group))
 	return l
 }
 
