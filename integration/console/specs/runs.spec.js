@@ -43,6 +43,7 @@ test('a run shows its calls, children and signals as text', async ({ page, serve
   });
   await open(page, server, '#/queues/flows');
   await expect(ui.fact(ui.card(page, 'Runs'), 'Waiting or active')).toHaveText('3');
+  await expect(ui.card(page, 'Jobs')).toHaveCount(0);
   await ui.link(page, 'Show the runs').click();
   await ui.link(page, id).click();
   await expect(ui.title(page)).toHaveText(id);

@@ -21,7 +21,7 @@ import {
   storageButton,
 } from './queue_settings.js';
 import { brakeBadge, queueBadge } from './queues.js';
-import { runsCard } from './runs.js';
+import { runsCard, runsHref } from './runs.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {import('../lib/text.js').Data} Data */
@@ -61,7 +61,9 @@ function oldestFigure(group, share, { job, isPartial }) {
     return isKnown ? { label, value: '–', note: 'none is due' } : { label, value: 'unknown' };
   const seconds = Math.floor((now() - (job.timestamp_ms ?? 0)) / second);
   const age = seconds < 1 ? '< 1 s' : duration(seconds * second);
-  const note = ui.link(jobHref(group, job), 'Show the job');
+  const note = share.workflows
+    ? ui.link(runsHref(group, 'active'), 'Show the active runs')
+    : ui.link(jobHref(group, job), 'Show the job');
   return { label, value: `${isPartial ? 'at least ' : ''}${age}`, note };
 }
 
@@ -107,21 +109,24 @@ function charts(history) {
 }
 
 /** @param {Schemas['Share']} share */
-function workersCard({ members, http_workers: httpWorkers = 0, unreachable = [] }) {
+function workersCard({ members, workflows, http_workers: httpWorkers = 0, unreachable = [] }) {
   const list = ui.table(members.slice(0, workersMax), (m) => m.member_id, [
     ['Client', (m) => ui.row(userText(m.client_id, 60), m.braking && brakeBadge())],
     ['Host', (m) => m.client_host.replace(/^\//, '')],
     ['Partitions', (m) => count(m.partitions), 'number'],
   ]);
   // A worker as an example would complete the queue's real jobs without doing their work.
-  const none = ui.empty(
-    { unreachable },
-    'No worker is connected.',
-    'A worker pulls jobs over HTTP or with a Kafka client. ' +
-      'These commands explain how to run a program or call a webhook for each job:',
-    'chronos queue work --help',
-    'chronos queue push --help',
-  );
+  const title = 'No worker is connected.';
+  const none = workflows
+    ? ui.empty({ unreachable }, title, 'A worker uses the library for Python or TypeScript.')
+    : ui.empty(
+        { unreachable },
+        title,
+        'A worker pulls jobs over HTTP or with a Kafka client. ' +
+          'These commands explain how to run a program or call a webhook for each job:',
+        'chronos queue work --help',
+        'chronos queue push --help',
+      );
   const overHTTP = `${plural(httpWorkers, 'worker')} pulled jobs over HTTP in the last 30 seconds.`;
   return ui.card(
     'Workers',
@@ -220,11 +225,12 @@ async function settingsCard(group, share, visit) {
 /**
  * @param {Data} group
  * @param {Schemas['Share']} share
- * @param {boolean} hasRuns
  */
-function storageCard(group, share, hasRuns) {
+function storageCard(group, share) {
   const { partitions, dead_letter_topic: dead, dead_letter_topic_hidden: hidden } = share;
-  const none = hasRuns ? 'None, because a run stalls instead' : 'None, so dead jobs are dropped';
+  const none = share.workflows
+    ? 'None, because a run stalls instead'
+    : 'None, so dead jobs are dropped';
   return ui.card(
     'Storage',
     !!dead && storageButton(group),
@@ -268,7 +274,8 @@ function warnings({ members, partitions, unknown_lag_partitions: unknown }) {
 }
 
 /** @param {Schemas['Share']} share */
-function topicsOf({ partitions }) {
+function topicsOf({ partitions, workflows }) {
+  if (workflows) return 'A workflow queue. Its jobs are the turns of its runs.';
   const all = [...new Set(partitions.map(({ topic }) => topic))];
   const links = all
     .slice(0, topicsMax)
@@ -286,9 +293,8 @@ function topicsOf({ partitions }) {
 /** @type {import('../lib/page.js').Page} */
 export async function queuePage({ params: [group = ''], query, visit }) {
   const share = await get('/v1/shares/{group}', { group, details: true });
-  const [runs, jobs, oldest, settings] = await Promise.all([
-    runsCard(group, share, visit),
-    jobsCard(group, share, query),
+  const [contents, oldest, settings] = await Promise.all([
+    share.workflows ? runsCard(group) : jobsCard(group, share, query),
     oldestJob(group),
     settingsCard(group, share, visit),
   ]);
@@ -304,12 +310,11 @@ export async function queuePage({ params: [group = ''], query, visit }) {
     body: [
       ui.partial(share),
       warnings(share),
-      runs,
-      jobs,
+      contents,
       headlines(share, oldestFigure(group, share, oldest)),
       share.history && charts(share.history),
       ui.columns(
-        h('div', { class: 'stack' }, retryCard(group, share), storageCard(group, share, !!runs)),
+        h('div', { class: 'stack' }, retryCard(group, share), storageCard(group, share)),
         settings,
       ),
       workersCard(share),

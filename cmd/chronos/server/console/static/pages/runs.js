@@ -43,29 +43,18 @@ export const runsHref = (topic, state) => href(['queues', topic, 'runs'], { stat
 export const runLink = (topic, id) => ui.link(href(['queues', topic, 'runs', id]), userText(id));
 
 /**
- * The visits whose queue has turned out to have no workflows.
- * @type {WeakSet<object>}
- */
-const plainVisits = new WeakSet();
-
-/**
- * Returns the card on a queue's page, or false unless it is a workflow queue.
+ * Returns the card on the page of a workflow queue.
  * @param {Data} group
- * @param {Schemas['Share']} share
- * @param {object} visit
  */
-export async function runsCard(group, { sources = [], dead_letter_topic: letters }, visit) {
-  // A workflow queue has the name of its topic, and no dead letters.
-  if (letters || !sources.some(({ topic }) => topic === group) || plainVisits.has(visit)) {
-    return false;
-  }
+export async function runsCard(group) {
+  const open = ui.linkButton('Show the runs', runsHref(group), 'small');
   try {
     const { counts } = await get('/v1/queues/{topic}/runs/count', { topic: group });
     const link = (/** @type {string} */ state) =>
       ui.link(runsHref(group, state), count(counts[state]));
     return ui.card(
       'Runs',
-      ui.linkButton('Show the runs', runsHref(group), 'small'),
+      open,
       ui.facts({
         'Waiting or active': count(counts['open']),
         Stalled: link('stalled'),
@@ -75,8 +64,7 @@ export async function runsCard(group, { sources = [], dead_letter_topic: letters
     );
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
-    if (error.status >= 400 && error.status < 500) plainVisits.add(visit);
-    return false;
+    return ui.card('Runs', open, ui.message('The counts are unknown.', error.message));
   }
 }
 
