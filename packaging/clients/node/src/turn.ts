@@ -62,7 +62,6 @@ const PROGRESS_BYTES_MAX = 1024;
 const ERROR_CHARACTERS_MAX = 4096;
 /** Leaves room for the run's result in a request of 4 MiB. */
 const COMMIT_BYTES_MAX = 2 << 20;
-const CANCELLED = '{"cancelled":true}';
 const STEP_OPTIONS = ['attempts', 'backoff', 'backoffFactor', 'backoffMax', 'backoffJitter'];
 
 /** The turn in whose step the caller is. */
@@ -85,10 +84,7 @@ function waitMs(name: string, duration: Duration): number {
   throw new InvalidError(`${name} is ${duration}; give a duration from 0`);
 }
 
-/**
- * Returns the call that a cancelled run had reached. A deploy has added any new step before it. Such
- * a step is spared, because it may be outside the code that compensates.
- */
+/** Returns the call that a cancelled run had reached. Only a deploy puts a new call before it. */
 function positionOf(values: Value[]): string | undefined {
   const cancellation = values.findIndex(({ kind }) => kind === 'cancellation');
   if (cancellation < 0) return undefined;
@@ -166,6 +162,8 @@ export class Turn {
   readonly #running = new Set<Promise<unknown>>();
   /** Is cleared when the replay reaches it. */
   #position?: string;
+  /** The call that has raised the cancellation, until another call follows. */
+  #raisedAt?: string;
   #revision: string;
   #progress?: string;
   #storedProgress?: string;
@@ -271,7 +269,12 @@ export class Turn {
       }
       this.#end = `{"state":"completed","data":${jsonOf('the result', result)}}`;
     } catch (error) {
-      if (error instanceof RunCancelled) {
+      if (error instanceof RunCancelled && this.#position && this.#raisedAt) {
+        const cause = `the run was cancelled at ${this.#position}, but the code now raises that at`;
+        const risk = `${this.#raisedAt}, where nothing compensates`;
+        const advice = 'guard the change with run.version and retry the run, or terminate it';
+        this.#fault ??= { error: new FinalError(`${cause} ${risk}; ${advice}`) };
+      } else if (error instanceof RunCancelled) {
         this.#end = '{"state":"cancelled"}';
       } else if ([StepError, ChildError, FinalError].some((Kind) => error instanceof Kind)) {
         this.#end = JSON.stringify({ state: 'failed', data: { error: textOf(error) } });
@@ -291,7 +294,7 @@ export class Turn {
         if (isNested) throw new InvalidError(`${title} is inside a step; calls do not nest`);
         checkName(`the name of a ${call}`, name);
         this.#enter(call, title);
-        if (call !== 'step' && this.#outcome(call, name)?.cancelled) this.#raiseCancellation();
+        if (call !== 'step' && this.#outcome(call, name)?.cancelled) this.#raise(call, name);
         return await body();
       } catch (error) {
         this.#hasThrown = true;
@@ -324,6 +327,7 @@ export class Turn {
     }
     this.#called.add(title);
     this.#open.add(title);
+    this.#raisedAt = undefined;
     if (title === this.#position) this.#position = undefined;
   }
 
@@ -358,12 +362,18 @@ export class Turn {
 
   #checkCancellation(call: Call, name: string): void {
     if (!this.#mustCancel()) return;
-    this.#store(call, name, CANCELLED);
-    this.#raiseCancellation();
+    this.#cancel(call, name);
+    this.#raise(call, name);
   }
 
-  #raiseCancellation(): never {
+  /** Stores nothing before the position, so that corrected code can still reach it. */
+  #cancel(call: Call, name: string): Outcome {
+    return this.#position ? { cancelled: true } : this.#store(call, name, '{"cancelled":true}');
+  }
+
+  #raise(call: Call, name: string): never {
     this.#hasRaisedCancellation = true;
+    this.#raisedAt = titleOf(call, name);
     throw new RunCancelled();
   }
 
@@ -381,7 +391,7 @@ export class Turn {
       await this.#whenReady();
       do await Promise.allSettled(this.#running);
       while (this.#running.size > 0);
-      this.#raiseCancellation();
+      this.#raise('step', name);
     }
     if (outcome.error !== undefined) throw new StepError(name, outcome.error);
     return exact(`the result of step "${name}"`, outcome.value);
@@ -402,9 +412,7 @@ export class Turn {
   async #try(name: string, fn: (step: Step) => unknown, options: StepOptions): Promise<Outcome> {
     const job = this.#job;
     const { attempts, backoffMs } = rulesOf(options, job.received.retry!);
-    const mustCancel = () => this.#mustCancel() && !this.#position;
-    if (this.#position) await this.#whenReady(); // It may be a concurrent step.
-    if (mustCancel()) return this.#store('step', name, CANCELLED);
+    if (this.#mustCancel()) return this.#cancel('step', name);
     let [index, attempt] = [0, 1];
     for (let failure; (failure = this.#find('failure', 'step', name, index + 1)); index++) {
       if (!(failure.data as { deferred?: boolean }).deferred) attempt++;
@@ -413,7 +421,7 @@ export class Turn {
       return this.#suspend({ call: 'step', name, index, after_ms: backoffMs(attempt - 1) });
     }
     await this.#whenReady();
-    if (mustCancel()) return this.#store('step', name, CANCELLED); // A commit has reported it.
+    if (this.#mustCancel()) return this.#cancel('step', name); // A commit has reported it.
     const running = stepOwner.run(this, async () => fn(new StepAttempt(attempt, job)));
     this.#running.add(running);
     const [ended] = await Promise.allSettled([running]);

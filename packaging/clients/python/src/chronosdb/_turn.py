@@ -37,6 +37,7 @@ _PART_BYTES_MAX = 3 << 19
 # The turn in whose step the caller is, and the attempt of that step.
 _stepping: ContextVar[tuple[object, int]] = ContextVar("chronosdb_step", default=(None, 0))
 _CANCELLED = {"cancelled": True}
+_CANCELLED_END = {"end": {"state": "cancelled"}}
 
 
 class StepOptions(TypedDict, total=False):
@@ -85,6 +86,7 @@ class Turn:
         self._open: dict[tuple[str, str], None] = {}  # the oldest first
         self._has_raised = False  # The workflow may then have left a call's siblings behind.
         self._position = _position_of(run["values"])  # until the replay reaches it
+        self._raised_at: tuple[str, str] | None = None  # the cancellation, until a call follows
         self._revision, self._is_cancelled = run["revision"], run.get("cancelled", False)
         self._has_raised_cancellation = self._cancels_children = False
         self._progress = self._sent_progress = run.get("progress")
@@ -111,7 +113,7 @@ class Turn:
                 yield None
                 while idle := self._idle:
                     yield idle
-                self._raise_cancellation()
+                self._raise_cancellation("step", name)
             if "error" in outcome:
                 raise StepError(name, outcome["error"])
             return outcome.get("value")
@@ -214,6 +216,8 @@ class Turn:
                 last = _end_of(result, error)
             except InvalidError as unfit:
                 error = unfit
+            if last == _CANCELLED_END and self._position and self._raised_at:
+                last, error = None, _uncompensated(self._position, self._raised_at)
         if last:
             self._values += self._failures
         yield from self._commit(last)
@@ -235,7 +239,7 @@ class Turn:
         try:
             outcome = self._stored["outcome", call, name].get(0, {}).get("data")
             if outcome == _CANCELLED and call != "step":
-                self._raise_cancellation()
+                self._raise_cancellation(call, name)
             yield outcome
         except BaseException:
             self._has_raised = True
@@ -256,7 +260,7 @@ class Turn:
             self._abandon(error)  # The other call would suspend the run, and hide the error.
             raise error
         self._called.add((call, name))
-        self._open[call, name] = None
+        self._open[call, name] = self._raised_at = None
         if self._position == (call, name):
             self._position = None
 
@@ -268,16 +272,17 @@ class Turn:
     def _must_cancel(self) -> bool:
         return self._is_cancelled and not self._has_raised_cancellation
 
-    def _must_cancel_step(self) -> bool:
-        return self._must_cancel() and not self._position
-
     def _check_cancellation(self, call: str, name: str) -> None:
         if self._must_cancel():
-            self._store(call, name, _CANCELLED)
-            self._raise_cancellation()
+            self._cancel(call, name)
+            self._raise_cancellation(call, name)
 
-    def _raise_cancellation(self) -> NoReturn:
-        self._has_raised_cancellation = True
+    def _cancel(self, call: str, name: str) -> Json:
+        """Stores nothing before the position, so that corrected code can still reach it."""
+        return _CANCELLED if self._position else self._store(call, name, _CANCELLED)
+
+    def _raise_cancellation(self, call: str, name: str) -> NoReturn:
+        self._has_raised_cancellation, self._raised_at = True, (call, name)
         raise RunCancelled
 
     def _store(self, call: str, name: str, outcome: Json) -> Json:
@@ -288,10 +293,8 @@ class Turn:
         return copy
 
     def _attempt(self, name: str, function: Callable[[], object], rules: Json) -> Steps[Json]:
-        if self._position:
-            yield None  # It may be a concurrent step.
-        if self._must_cancel_step():
-            return self._store("step", name, _CANCELLED)
+        if self._must_cancel():
+            return self._cancel("step", name)
         failures = self._stored["failure", "step", name]
         index = max(failures, default=0)
         used = sum("deferred" not in failure["data"] for failure in failures.values())
@@ -304,8 +307,8 @@ class Turn:
             if self._job._is_worker_stopping():
                 self._abandon(Defer("0s"))
             self._check_turn()
-            if self._must_cancel_step():
-                return self._store("step", name, _CANCELLED)
+            if self._must_cancel():
+                return self._cancel("step", name)
             outcome, wait_ms = yield from self._call(name, function, rules, used + 1)
             if wait_ms is None:
                 return self._store("step", name, outcome)
@@ -458,10 +461,7 @@ def limited(what: str, text: str, limit: int = _VALUE_BYTES_MAX) -> bytes:
 
 
 def _position_of(values: list[Json]) -> tuple[str, str] | None:
-    """Returns the call that a cancelled run had reached. A deploy has added any new step before it.
-
-    Such a step is spared, because it may be outside the code that compensates.
-    """
+    """Returns the call that a cancelled run had reached. Only a deploy puts a new one before it."""
     last = position = None
     for value in values:
         if value["kind"] == "cancellation":
@@ -471,6 +471,14 @@ def _position_of(values: list[Json]) -> tuple[str, str] | None:
         elif value.get("call"):
             last = value["call"], value["name"]
     return position
+
+
+def _uncompensated(position: tuple[str, str], raised_at: tuple[str, str]) -> FinalError:
+    return FinalError(
+        f"the run was cancelled at {position[0]} {position[1]!r}, but the code now raises that at "
+        f"{raised_at[0]} {raised_at[1]!r}, where nothing compensates; guard the change with "
+        "run.version and retry the run, or terminate it"
+    )
 
 
 def _text_of(error: BaseException) -> str:
@@ -522,7 +530,7 @@ def _end_of(result: object, error: BaseException | None) -> Json | None:
     if not all(isinstance(e, RunCancelled | StepError | ChildError | FinalError) for e in errors):
         return None
     if any(isinstance(one, RunCancelled) for one in errors):
-        return {"end": {"state": "cancelled"}}
+        return _CANCELLED_END
     return {"end": {"state": "failed", "data": {"error": _text_of(errors[0])}}}
 
 
