@@ -328,6 +328,7 @@ func TestRunsSurviveKilledLeaders(t *testing.T) {
 	}
 	q.survive(killLeader(0), killLeader(1))
 	t.Run("Kafka", func(t *testing.T) { newFlowQueue(t, "kafka", c.Brokers...).testKafka(c.Brokers[0].Addr()) })
+	t.Run("wait", func(t *testing.T) { newFlowQueue(t, "wait", c.Brokers...).testWait() })
 }
 
 func TestWorkflowQueue(t *testing.T) {
@@ -336,6 +337,7 @@ func TestWorkflowQueue(t *testing.T) {
 	t.Run("Kafka", func(t *testing.T) { newFlowQueue(t, "kafka", s).testKafka(s.Addr()) })
 	t.Run("refusals", func(t *testing.T) { newFlowQueue(t, "refusals", s).testRefusals(s.Addr()) })
 	t.Run("stall", func(t *testing.T) { newFlowQueue(t, "stall", s).testStall() })
+	t.Run("wait", func(t *testing.T) { newFlowQueue(t, "wait", s).testWait() })
 	t.Run("another's group", func(t *testing.T) { testGroupKeepsItsJobs(t, s) })
 }
 

@@ -23,8 +23,6 @@ const (
 	homeWaitMax = 15 * time.Second
 	// forwardWaitMax is shorter, because a forwarding partition cannot follow, and tries again.
 	forwardWaitMax = 3 * time.Second
-	// resultWaitMax is the part of a wait for a result that fits into one RPC.
-	resultWaitMax = 3 * time.Second
 	// forwardedBytesMax limits the data of the requests that are forwarded together, but for the last.
 	forwardedBytesMax = 4 << 20
 )
@@ -37,15 +35,10 @@ type atHome[Q any] struct {
 	Q    Q               `json:"q"`
 }
 
-type runWait struct {
-	Lookup run.Lookup    `json:"lookup"`
-	Wait   time.Duration `json:"wait"`
-}
-
 // These calls need metadata.FeatureWorkflows.
 var (
 	changeRunsCall = Call[atHome[[]run.Request], []run.Result]{Name: "change runs"}
-	getRunCall     = Call[atHome[runWait], *run.Run]{Name: "get a run"}
+	getRunCall     = Call[atHome[run.Lookup], *run.Run]{Name: "get a run"}
 	listRunsCall   = Call[atHome[run.Query], run.Page]{Name: "list runs"}
 	countRunsCall  = Call[atHome[none], run.Counts]{Name: "count runs"}
 )
@@ -54,8 +47,16 @@ func (n *Node) serveRuns() {
 	handleAtHome(n, changeRunsCall, (*partition.Runs).Do)
 	handleAtHome(n, listRunsCall, (*partition.Runs).List)
 	handleAtHome(n, getRunCall,
-		func(r *partition.Runs, ctx context.Context, q runWait) (*run.Run, error) {
-			return r.Await(ctx, q.Lookup, min(q.Wait, resultWaitMax))
+		func(r *partition.Runs, ctx context.Context, l run.Lookup) (*run.Run, error) {
+			runs, err := r.Load(ctx, []run.Lookup{l}, 1)
+			if err != nil {
+				return nil, err
+			}
+			return runs[0], nil
+		})
+	handleAtHome(n, awaitRunsCall,
+		func(r *partition.Runs, ctx context.Context, q runsWait) ([]*run.Run, error) {
+			return r.AwaitEnded(ctx, q.Lookups, q.Wait)
 		})
 	handleAtHome(n, countRunsCall,
 		func(r *partition.Runs, ctx context.Context, _ none) (run.Counts, error) { return r.Count(ctx) })
@@ -216,21 +217,13 @@ func (n *Node) forward(ctx context.Context, queue string, requests []run.Request
 	return nil
 }
 
-// GetRun returns a run, or nil if there is none. It gives the run some time to start and end.
-func (n *Node) GetRun(
-	ctx context.Context, queue string, l run.Lookup, wait time.Duration,
-) (*run.Run, error) {
+// GetRun returns a run, or nil if there is none.
+func (n *Node) GetRun(ctx context.Context, queue string, l run.Lookup) (*run.Run, error) {
 	t, err := n.workflowQueue(ctx, queue)
 	if err != nil {
 		return nil, err
 	}
-	clock := n.o.Replicas.Clock()
-	for end := clock.Elapsed() + wait; ; wait = end - clock.Elapsed() {
-		r, err := callHome(ctx, n, getRunCall, homeOf(t, l.ID), runWait{l, wait})
-		if err != nil || wait <= resultWaitMax || r != nil && r.Head.State.HasEnded() {
-			return r, err
-		}
-	}
+	return callHome(ctx, n, getRunCall, homeOf(t, l.ID), l)
 }
 
 // RunPage is a page of the runs of a queue. The next one begins at Partition and From, unless

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -31,7 +32,7 @@ type Runs struct {
 		facts  unappliedFacts
 		recent run.Recent
 		// waiters is by run. The HTTP API's limit on polls bounds it.
-		waiters map[string]*resultWaiters
+		waiters map[string][]task.Signal
 	}
 }
 

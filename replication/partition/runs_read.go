@@ -3,8 +3,10 @@ package partition
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -89,62 +91,65 @@ func (r *Runs) Load(
 	return runs, nil
 }
 
-// resultWaiters are the callers of Await for one run.
-type resultWaiters struct {
-	ended chan struct{}
-	count int
-}
+// resultBytesMax is the size at which AwaitEnded leaves the other runs for a later call.
+const resultBytesMax = 1 << 20
 
-// Await is Load for one run, which it gives some time to end.
-func (r *Runs) Await(ctx context.Context, l run.Lookup, wait time.Duration) (*run.Run, error) {
-	w := r.addWaiter(l.ID)
-	defer r.removeWaiter(l.ID, w)
-	runs, err := r.Load(ctx, []run.Lookup{l}, 1)
-	if err != nil {
-		return nil, err
-	}
-	if wait <= 0 || runs[0] != nil && runs[0].Head.State.HasEnded() {
-		return runs[0], nil
-	}
+// AwaitEnded returns those of some runs that have ended. It gives the first some time to do so.
+func (r *Runs) AwaitEnded(
+	ctx context.Context, lookups []run.Lookup, wait time.Duration,
+) ([]*run.Run, error) {
+	ended := task.NewSignal()
+	r.addWaiter(lookups, ended)
+	defer r.removeWaiter(lookups, ended)
 	timeout := r.p.node.Clock.NewTimer(wait)
 	defer timeout.Stop()
-	select {
-	case <-w.ended:
-	case <-timeout.C():
-	case <-r.p.ended:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	for { // The timeout ends it.
+		runs, err := r.Load(ctx, lookups, resultBytesMax)
+		runs = slices.DeleteFunc(runs,
+			func(one *run.Run) bool { return one == nil || !one.Head.State.HasEnded() })
+		if err != nil || len(runs) > 0 {
+			return runs, err
+		}
+		select {
+		case <-ended:
+		case <-timeout.C():
+			return nil, nil
+		case <-r.p.ended:
+			return nil, r.p.notLeader()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
-	return r.Await(ctx, l, 0)
 }
 
-func (r *Runs) addWaiter(id string) *resultWaiters {
+func (r *Runs) addWaiter(lookups []run.Lookup, ended task.Signal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.waiters == nil {
-		r.mu.waiters = map[string]*resultWaiters{}
+		r.mu.waiters = map[string][]task.Signal{}
 	}
-	if r.mu.waiters[id] == nil {
-		r.mu.waiters[id] = &resultWaiters{ended: make(chan struct{})}
+	for _, l := range lookups {
+		r.mu.waiters[l.ID] = append(r.mu.waiters[l.ID], ended)
 	}
-	r.mu.waiters[id].count++
-	return r.mu.waiters[id]
 }
 
-func (r *Runs) removeWaiter(id string, w *resultWaiters) {
+func (r *Runs) removeWaiter(lookups []run.Lookup, ended task.Signal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w.count--
-	if w.count == 0 && r.mu.waiters[id] == w {
-		delete(r.mu.waiters, id)
+	for _, l := range lookups {
+		others := slices.DeleteFunc(r.mu.waiters[l.ID], func(s task.Signal) bool { return s == ended })
+		if len(others) == 0 {
+			delete(r.mu.waiters, l.ID)
+		} else {
+			r.mu.waiters[l.ID] = others
+		}
 	}
 }
 
 func (r *Runs) wakeLocked(ended []string) {
 	for _, id := range ended {
-		if w := r.mu.waiters[id]; w != nil {
-			close(w.ended)
-			delete(r.mu.waiters, id)
+		for _, waiter := range r.mu.waiters[id] {
+			waiter.Notify()
 		}
 	}
 }

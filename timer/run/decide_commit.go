@@ -2,8 +2,10 @@ package run
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -22,6 +24,7 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 	d.Revision, d.Version, d.IsDelayed = x.Stamp, cmp.Or(d.Version, c.Version, 1), false
 	for i := range c.Values {
 		x.add(d, Value{Label: c.Values[i].label(), Data: c.Values[i].Data})
+		d.noteAttempt(&c.Values[i])
 	}
 	if c.Progress != nil {
 		d.Progress = c.Progress
@@ -45,6 +48,25 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 	r.Revision, r.IsCancelled, r.EndsTurn = d.Revision, d.IsCancelled, d.Turn != turn
 	return r
 }
+
+// noteAttempt makes a step's latest failure the run's reason, until that step has its outcome.
+func (d *draft) noteAttempt(v *NewValue) {
+	if v.Call != CallStep || v.Kind == KindOutcome && d.Reason == "" {
+		return
+	}
+	var failure struct {
+		Error string `json:"error"`
+	}
+	prefix := fmt.Sprintf("step %q has failed: ", v.Name)
+	if v.Kind == KindOutcome && strings.HasPrefix(d.Reason, prefix) {
+		d.Reason = ""
+	} else if v.Kind == KindFailure && json.Unmarshal(v.Data, &failure) == nil && failure.Error != "" {
+		d.Reason = fmt.Sprintf("%s%.*s", prefix, failureRunesMax, failure.Error)
+	}
+}
+
+// failureRunesMax keeps a head small. The value has the whole error.
+const failureRunesMax = 500
 
 func (x *decision) checkCommit(d *draft, c *Commit) error {
 	isListed := map[Label]bool{}

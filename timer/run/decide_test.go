@@ -543,3 +543,25 @@ func TestLargeRunIsForgottenInParts(t *testing.T) {
 	equal(h, "decisions", decisions, 3)
 	equal(h, "the signals of the new run", h.values("a", KindSignal), "")
 }
+
+func TestAStepsFailureIsTheReasonUntilItsOutcome(t *testing.T) {
+	h := newHome(t)
+	h.want(Done, Request{Op: OpStart, ID: "a", Name: "w"})
+	for i, row := range []struct {
+		kind             Kind
+		step, data, want string
+	}{
+		{KindFailure, "x", `{"error":"down"}`, `step "x" has failed: down`},
+		{KindFailure, "x", `{"deferred":true}`, `step "x" has failed: down`},
+		{KindOutcome, "y", `{}`, `step "x" has failed: down`},
+		{KindFailure, "x", `{"error":"` + strings.Repeat("é", 501) + `"}`, `step "x" has failed: ` + strings.Repeat("é", 500)},
+		{KindOutcome, "x", `{}`, ""},
+	} {
+		v := NewValue{Kind: row.kind, Call: CallStep, Name: row.step, Data: json.RawMessage(row.data)}
+		if row.kind == KindFailure {
+			v.Index = int32(1 + i)
+		}
+		h.want(Done, Request{Op: OpCommit, ID: "a", Commit: &Commit{Revision: h.Stamp, Values: []NewValue{v}}})
+		equal(h, "the reason", h.head("a").Reason, row.want)
+	}
+}

@@ -46,7 +46,7 @@ func Count(facts Facts) (Counts, error) {
 // Lookup names a run, and the values to read of it.
 type Lookup struct {
 	ID string `json:"id"`
-	// WantsAll asks for all values, and not only for the result.
+	// WantsAll asks for all values, and not only for the cancellation and the result.
 	WantsAll bool `json:"all,omitempty"`
 	// Turn, if set, makes a run count as absent unless that is its turn.
 	Turn *Stamp `json:"turn,omitempty"`
@@ -89,10 +89,14 @@ func Load(facts Facts, l Lookup, now UnixMs) (*Run, error) {
 
 func (r *Run) keysFor(facts Facts, l Lookup) (keys []string, _ error) {
 	switch h := &r.Head; {
-	case !l.WantsAll && !h.State.HasEnded():
-		return nil, nil
 	case !l.WantsAll:
-		return []string{valueKey(l.ID, Label{Kind: KindResult})}, nil
+		if h.IsCancelled {
+			keys = append(keys, valueKey(l.ID, Label{Kind: KindCancellation}))
+		}
+		if h.State.HasEnded() {
+			keys = append(keys, valueKey(l.ID, Label{Kind: KindResult}))
+		}
+		return keys, nil
 	case h.Count == 1 && h.State == Open: // The first turn needs no scan.
 		return []string{valueKey(l.ID, Label{Kind: KindData})}, nil
 	}

@@ -102,8 +102,10 @@ func (c Copy) Load(l Lookup, now UnixMs) *Run {
 		return c.Run
 	}
 	r := &Run{Head: c.Head}
-	if i := slices.IndexFunc(c.Values, func(v Value) bool { return v.Kind == KindResult }); i >= 0 {
-		r.Values = c.Values[i : i+1]
+	for _, v := range c.Values {
+		if v.Kind == KindCancellation || v.Kind == KindResult {
+			r.Values = append(r.Values, v)
+		}
 	}
 	return r
 }

@@ -30,7 +30,8 @@ const listHelp = `List the runs of a workflow queue, one partition after another
   cancelled   ended after chronos run cancel
   terminated  ended by chronos run terminate
 
-DUE is the time at which a run needs a worker. REASON says why it has stalled.`
+DUE is the time at which a run needs a worker. REASON says why it has stalled, or why a step is
+being retried.`
 
 // listDefault is the default of --count.
 const listDefault = 100

@@ -42,6 +42,8 @@ var recordRoutes = map[string]struct {
 	"POST /v1/queues/{topic}/runs":   {" {}", producerRate, 503},
 	"POST /v1/shares/{group}/commit": {" {}", producerRate, 503},
 
+	"POST /v1/queues/{topic}/runs/wait": {" {}", consumerRate, 503},
+
 	"POST /v1/schedules/{topic}/{partition}/{position}/now":  {"", producerRate, 200},
 	"POST /v1/schedules/{topic}/{partition}/{position}/move": {` {"in":"1s"}`, producerRate, 200},
 

@@ -222,6 +222,7 @@ func TestRouteMatrix(t *testing.T) {
 		"POST /v1/queues/{topic}/runs":      {" {}", grant(orders, acl.Write), 503, 403, 401},
 		"GET /v1/queues/{topic}/runs":       {"", grant(orders, acl.Read), 503, 403, 401},
 		"GET /v1/queues/{topic}/runs/count": {"", grant(orders, acl.Describe), 503, 403, 401},
+		"POST /v1/queues/{topic}/runs/wait": {" {}", grant(orders, acl.Read), 503, 403, 401},
 		"GET /v1/queues/{topic}/run":        {"?id=a", grant(orders, acl.Read), 503, 403, 401},
 		"POST /v1/shares/{group}/commit": {
 			" {}", append(grant(idle, acl.Read), grant(acl.OfTopic("idle"), acl.Read, acl.Write)...), 503, 403, 401,

@@ -1602,6 +1602,30 @@ paths:
               schema: { $ref: "#/components/schemas/RunCounts" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/queues/{topic}/runs/wait:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+    post:
+      operationId: waitForRuns
+      tags: [queues]
+      x-permission: Read on the topic
+      summary: Wait for the first of several runs to end
+      description: >-
+        The response has at least one run that has ended, with its result, or none at the timeout.
+        It may leave out others that have ended, so ask again for the rest. A run may start meanwhile.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RunWait" }
+      responses:
+        "200":
+          description: Runs that have ended
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RunList" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/queues/{topic}/run:
     parameters:
       - { $ref: "#/components/parameters/topicInPath" }
@@ -4254,7 +4278,8 @@ components:
         due_ms: { type: integer, format: int64, description: "When an open run is next due; absent if it waits only for an input" }
         expires_ms: { type: integer, format: int64 }
         cancelled: { type: boolean, description: A cancellation has been requested }
-        reason: { type: string, description: Why the run has stalled }
+        reason: { type: string, description: "Why the run has stalled, or why a step is being retried" }
+        cancellation: { type: string, description: The reason given for the cancellation. Not in a list }
         progress: { description: The last progress that the workflow has reported }
         result: { description: Of a run that has ended. Not in a list }
         revision: { type: string, description: Opaque. A commit repeats it }
@@ -4282,6 +4307,13 @@ components:
       properties:
         runs: { type: array, items: { $ref: "#/components/schemas/Run" } }
         next_cursor: { type: string, description: Even an empty page may have one }
+    RunWait:
+      type: object
+      additionalProperties: false
+      required: [ids]
+      properties:
+        ids: { type: array, minItems: 1, maxItems: 100, items: { type: string } }
+        wait: { type: string, description: "How long to wait, with a unit. The server waits at most 45 s" }
     RunCounts:
       type: object
       required: [counts]

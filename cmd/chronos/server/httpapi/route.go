@@ -337,6 +337,10 @@ var routes = []route{
 	},
 	{method: "GET", path: runsPath + "/count", check: onTopic(acl.Describe), handle: countRuns},
 	{
+		method: "POST", path: runsPath + "/wait", body: true, class: pulls, reveals: true,
+		check: onTopic(acl.Read), handle: waitForRuns, quota: fetched,
+	},
+	{
 		method: "GET", path: "/v1/queues/{topic}/run", query: []string{"id", "wait", "values"},
 		class: pulls, reveals: true, check: onTopic(acl.Read), handle: showRun, quota: fetched,
 	},

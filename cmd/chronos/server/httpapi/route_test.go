@@ -14,8 +14,8 @@ func TestEveryRouteDeclaresItsCheck(t *testing.T) {
 		if at(d.root, "paths", r.path, strings.ToLower(r.method), "x-permission") == nil {
 			t.Errorf("%s %s has no x-permission in openapi.yaml", r.method, r.path)
 		}
-		if r.mutates == (r.method == "GET" || r.path == "/v1/schedules/preview") {
-			t.Errorf("%s %s: exactly the routes other than GET and the preview must set mutates", r.method, r.path)
+		if r.mutates == (r.method == "GET" || r.path == "/v1/schedules/preview" || r.path == runsPath+"/wait") {
+			t.Errorf("%s %s: exactly the routes that change state must set mutates", r.method, r.path)
 		}
 	}
 }

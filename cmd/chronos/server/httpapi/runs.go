@@ -25,7 +25,10 @@ type Runs interface {
 	StepRules(queue string) (attempts int16, backoff ledger.Backoff)
 	ChangeRuns(ctx context.Context, queue string, requests []run.Request) ([]run.Result, error)
 	CommitRuns(ctx context.Context, queue string, all []queues.RunCommit) ([]run.Result, error)
-	GetRun(ctx context.Context, queue string, l run.Lookup, wait time.Duration) (*run.Run, error)
+	GetRun(ctx context.Context, queue string, l run.Lookup) (*run.Run, error)
+	AwaitRuns(
+		ctx context.Context, queue string, lookups []run.Lookup, wait time.Duration,
+	) ([]*run.Run, error)
 	ListRuns(ctx context.Context, queue string, first int32, q run.Query) (queues.RunPage, error)
 	CountRuns(ctx context.Context, queue string) (run.Counts, error)
 }

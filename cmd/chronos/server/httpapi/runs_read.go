@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -30,10 +31,12 @@ type Run struct {
 	DueMs        run.UnixMs `json:"due_ms,omitempty"`
 	ExpiresMs    run.UnixMs `json:"expires_ms,omitempty"`
 	IsCancelled  bool       `json:"cancelled,omitempty"`
-	Reason       string     `json:"reason,omitempty"` // for a stall
+	Reason       string     `json:"reason,omitempty"` // for a stall, or a step's retry
 
 	Progress json.RawMessage `json:"progress,omitempty"`
 	Result   json.RawMessage `json:"result,omitempty"` // not in a list
+	// Cancellation is the reason given for it. It is not in a list.
+	Cancellation json.RawMessage `json:"cancellation,omitempty"`
 	// A worker's commits repeat these two.
 	Revision run.Stamp `json:"revision"`
 	Inputs   int32     `json:"inputs"`
@@ -58,8 +61,10 @@ func runOf(r *run.Run, now run.UnixMs, hasValues bool) Run {
 		out.ExpiresMs = h.Due
 	}
 	for i := range r.Values {
-		if r.Values[i].Kind == run.KindResult {
-			out.Result = r.Values[i].Data
+		if v := &r.Values[i]; v.Kind == run.KindResult {
+			out.Result = v.Data
+		} else if v.Kind == run.KindCancellation {
+			out.Cancellation = v.Data
 		}
 	}
 	if hasValues {
@@ -95,19 +100,16 @@ func showRun(c *call) (any, error) {
 	if c.Runs == nil {
 		return nil, errNoRuns
 	}
-	var r *run.Run
-	get := func(ctx context.Context) (err error) {
-		r, err = c.Runs.GetRun(ctx, c.request.PathValue("topic"), l, wait)
-		return err
+	if wait > 0 {
+		ended, err := c.awaitRuns([]run.Lookup{l}, wait)
+		if err != nil {
+			return nil, err
+		}
+		if len(ended) > 0 {
+			return runOf(ended[0], c.now(), l.WantsAll), nil
+		}
 	}
-	if wait > 0 && c.Workers != nil {
-		// The server's write timeout began with the request. A test's recorder has no deadlines.
-		deadline := clock.Real().Now().Add(wait + requestTimeout + sendTimeout)
-		_ = http.NewResponseController(c.writer).SetWriteDeadline(deadline)
-		err = c.pullProblem(c.Workers.AsPoll(c.ctx, c.caller.Principal, get))
-	} else {
-		err = get(c.ctx)
-	}
+	r, err := c.Runs.GetRun(c.ctx, c.request.PathValue("topic"), l)
 	switch {
 	case err != nil:
 		return nil, err
@@ -116,6 +118,52 @@ func showRun(c *call) (any, error) {
 			"expired", l.ID)
 	}
 	return runOf(r, c.now(), l.WantsAll), nil
+}
+
+func (c *call) awaitRuns(lookups []run.Lookup, wait time.Duration) (ended []*run.Run, _ error) {
+	// The server's write timeout began with the request. A test's recorder has no deadlines.
+	deadline := clock.Real().Now().Add(wait + requestTimeout + sendTimeout)
+	_ = http.NewResponseController(c.writer).SetWriteDeadline(deadline)
+	err := c.Workers.AsPoll(c.ctx, c.caller.Principal, func(ctx context.Context) (err error) {
+		ended, err = c.Runs.AwaitRuns(ctx, c.request.PathValue("topic"), lookups, wait)
+		return err
+	})
+	return ended, c.pullProblem(err)
+}
+
+// RunWait is the body of a request that waits for the first of some runs to end.
+type RunWait struct {
+	IDs  []string `json:"ids"`
+	Wait span     `json:"wait"`
+}
+
+// awaitedMax is small, because a client names the other runs again after each result.
+const awaitedMax = 100
+
+func waitForRuns(c *call) (any, error) {
+	if c.Runs == nil {
+		return nil, errNoRuns
+	}
+	var body RunWait
+	if err := c.readPullBody(&body); err != nil {
+		return nil, err
+	}
+	if n := len(body.IDs); n == 0 || n > awaitedMax {
+		return nil, invalidf("ids has %d elements; send 1 to %d", n, awaitedMax)
+	}
+	var lookups []run.Lookup
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(body.IDs))) {
+		if id == "" || len(id) > run.NameBytesMax {
+			return nil, invalidf("the ID %.40q has %d bytes; want 1 to %d", id, len(id), run.NameBytesMax)
+		}
+		lookups = append(lookups, run.Lookup{ID: id})
+	}
+	ended, err := c.awaitRuns(lookups, min(time.Duration(body.Wait), waitMax))
+	out, now := RunList{Runs: make([]Run, len(ended))}, c.now()
+	for i, r := range ended {
+		out.Runs[i] = runOf(r, now, false)
+	}
+	return out, err
 }
 
 // RunList is a page of runs.

@@ -75,6 +75,7 @@ const SUCCESS_FIELDS: Record<string, string> = {
   commit: 'results',
   runs: 'results',
   run: 'state',
+  wait: 'runs',
 };
 
 function parseUrl(text: string): string {

@@ -3,6 +3,7 @@ import { URLSearchParams } from 'node:url';
 
 import { Batcher } from './batcher.js';
 import type { QueueSettings, WorkOptions } from './client.js';
+import { Endings } from './endings.js';
 import {
   type ChronosError,
   InvalidError,
@@ -23,8 +24,8 @@ import {
   fieldsOf,
   jsonOf,
 } from './record.js';
-import { ATTEMPT_MS, type Transport } from './transport.js';
-import { Turn, type Value } from './turn.js';
+import type { Transport } from './transport.js';
+import { Turn } from './turn.js';
 import { describeKept } from './value.js';
 import { now } from './waiting.js';
 import { type Worker, type WorkerOptions, drain, work } from './worker.js';
@@ -96,13 +97,16 @@ export interface RunStatus {
 const POLL_MS = 20_000;
 const FAILED_STATES = ['failed', 'cancelled', 'terminated'];
 
-/** Returns the latest error of a step that has no outcome yet. */
-function retriedFailure(values: Value[]): string | undefined {
-  const outcomes = values.filter(({ kind, call }) => kind === 'outcome' && call === 'step');
-  const ended = new Set(outcomes.map(({ name }) => name));
-  const errorOf = ({ data }: Value) => (data as { error?: string }).error;
-  const last = values.findLast((v) => v.kind === 'failure' && !ended.has(v.name) && errorOf(v));
-  return last && `step "${last.name}" has failed: ${errorOf(last)}`;
+type RunResponse = Omit<RunStatus, 'due' | 'failure'> & { due_ms?: number; reason?: string };
+
+function statusOf(run: RunResponse): RunStatus {
+  const { id, state, workflow, version, parent, progress, cancellation } = run;
+  const due = run.due_ms === undefined ? undefined : new Date(run.due_ms);
+  const result = state === 'completed' ? run.result : undefined;
+  const rounding = describeKept(`run "${id}": status`, { result, progress });
+  if (rounding) throw new InvalidError(rounding);
+  const failure = FAILED_STATES.includes(state) ? failureOf(state, run.result) : run.reason;
+  return { id, state, workflow, version, parent, due, progress, result, failure, cancellation };
 }
 
 /** The requests of a queue, which all its `Workflows` share so that they keep their order. */
@@ -116,6 +120,7 @@ export class Workflows {
   readonly #workflows = new Map<string, Workflow>();
   readonly #requests: Batcher;
   readonly #commits: Batcher;
+  readonly #endings: Endings<RunResponse>;
 
   constructor(
     readonly name: string,
@@ -135,6 +140,7 @@ export class Workflows {
     this.#transport = transport;
     this.#requests = requests;
     this.#commits = new Batcher(transport, `shares/${encodeURIComponent(name)}/commit`, 'commits');
+    this.#endings = new Endings(transport, `queues/${encodeURIComponent(name)}/runs/wait`);
   }
 
   /** Creates the queue, or applies the settings that have changed. Call it at each start. */
@@ -233,32 +239,15 @@ export class Workflows {
   }
 
   /** Looks a run up. An ended run is found for the queue's `retention`. */
-  get(id: string): Promise<RunStatus | undefined> {
-    return this.#get(id, 0, true);
-  }
-
-  async #get(id: string, waitMs: number, wantsValues = false): Promise<RunStatus | undefined> {
+  async get(id: string): Promise<RunStatus | undefined> {
     checkName("the run's ID", id);
-    const query = new URLSearchParams(waitMs > 0 ? { id, wait: durationText(waitMs) } : { id });
-    if (wantsValues) query.set('values', 'true');
-    const path = `queues/${encodeURIComponent(this.name)}/run?${query}`;
-    let run: RunStatus & { due_ms?: number; reason?: string; values?: Value[] };
+    const path = `queues/${encodeURIComponent(this.name)}/run?${new URLSearchParams({ id })}`;
     try {
-      run = await this.#transport.call({ path, limitMs: waitMs + ATTEMPT_MS, hasRuns: true });
+      return statusOf(await this.#transport.call({ path, hasRuns: true }));
     } catch (error) {
       if ((error as ChronosError).problem?.type.endsWith(':unknown-run')) return undefined;
       throw error;
     }
-    const { state, workflow, version, parent, progress, values = [] } = run;
-    const due = run.due_ms === undefined ? undefined : new Date(run.due_ms);
-    const result = state === 'completed' ? run.result : undefined;
-    const rounding = describeKept(`run "${id}": status`, { result, progress });
-    if (rounding) throw new InvalidError(rounding);
-    let failure = FAILED_STATES.includes(state) ? failureOf(state, run.result) : run.reason;
-    if (state !== 'completed') failure ??= retriedFailure(values);
-    const cancellation = values.find(({ kind }) => kind === 'cancellation')?.data as
-      string | undefined;
-    return { id, state, workflow, version, parent, due, progress, result, failure, cancellation };
   }
 
   /**
@@ -270,10 +259,12 @@ export class Workflows {
     options: { timeout?: Duration | undefined } = {},
   ): Promise<R> {
     checkNames(options, ['timeout'], InvalidError);
+    checkName("the run's ID", id);
     const { timeout = 'forever' } = options;
     const endsAt = now() + (timeout === 'forever' ? Infinity : durationMs('timeout', timeout));
     for (;;) {
-      const run = await this.#get(id, Math.min(endsAt - now(), POLL_MS));
+      const ended = await this.#endings.wait(id, Math.min(endsAt, now() + POLL_MS));
+      const run = ended ? statusOf(ended) : await this.get(id);
       if (!run) throw new NotFoundError(`run "${id}" has not started, or has expired`);
       const { state, failure = '' } = run;
       if (state === 'completed') return run.result as R;

@@ -309,13 +309,14 @@ test('a cancellation after a deploy', async (t) => {
     }
   });
   const { queue } = await start(t, [changing, dunning], { backoff: '1h' });
-  for (const [old, before, inside, wanted] of [
-    ['sleep', 'new', 'sleep ship', 'new refund'],
-    ['map', 'new', 'map ship', 'new refund'],
-    ['backoff', 'new', 'backoff ship', 'new refund'],
-    ['charge wait', 'new', 'charge wait ship', 'new refund'],
-    ['sleep', '', 'renamed ship', 'refund'],
-    ['sleep', '', 'ship', 'ship'],
+  for (const [old, before, inside] of [
+    ['sleep', 'new', 'sleep ship'],
+    ['map', 'new', 'map ship'],
+    ['backoff', 'new', 'backoff ship'],
+    ['charge wait', 'new', 'charge wait ship'],
+    ['sleep', '', 'renamed ship'],
+    ['sleep', '', 'new sleep ship'],
+    ['sleep', '', 'ship'],
   ]) {
     code = ['', old];
     const { id } = await queue.add(changing, null);
@@ -324,9 +325,19 @@ test('a cancellation after a deploy', async (t) => {
       assert.match(`${(await queue.get(id))?.failure}`, /"a" has failed.*down/);
     [code, log] = [[before, inside], []];
     await queue.cancel(id, 'changed plans');
+    if (before) {
+      await queue.drain();
+      while ((await queue.get(id))?.state !== 'stalled');
+      assert.match(`${(await queue.get(id))?.failure}`, /at step "new", where nothing compensates/);
+      code[0] = '';
+      await queue.retry(id);
+    }
     await queue.drain();
     const { state, cancellation } = (await queue.get(id))!;
-    assert.deepEqual([state, cancellation, log.join(' ')], ['cancelled', 'changed plans', wanted]);
+    assert.deepEqual(
+      [state, cancellation, log.join(' ')],
+      ['cancelled', 'changed plans', 'refund'],
+    );
   }
 });
 
@@ -396,4 +407,19 @@ test('with tx, a call inserts a row that the server takes', async (t) => {
   await chronos.advance('2h', { drain: queue });
   for (const id of ['r', 's']) assert.deepEqual(await queue.result(id), ['text', 7, null]);
   await assert.rejects(queue.result('cancelled'), { state: 'cancelled' });
+});
+
+test('waits that share a request have their own results and timeouts', async (t) => {
+  const echo = workflow('echo', async (run) => (await run.wait('go', 'go'))?.data);
+  const { queue } = await start(t, [echo]);
+  const ids = Array.from({ length: 250 }, (_, i) => `run-${i}`);
+  await Promise.all(ids.map((id) => queue.add(echo, null, { id })));
+  const results = Promise.all([...ids, ids[0]!].map((id) => queue.result(id)));
+  await Promise.all([
+    assert.rejects(queue.result(ids[1]!, { timeout: 20 }), { name: 'TimeoutError' }),
+    assert.rejects(queue.result('absent', { timeout: 0 }), { name: 'NotFoundError' }),
+  ]);
+  await Promise.all(ids.map((id) => queue.signal(id, 'go', id)));
+  await queue.drain();
+  assert.deepEqual(await results, [...ids, ids[0]]);
 });

@@ -52,8 +52,8 @@ def begin(chronos: Server, *workflows: Workflow, data: object = None) -> Workflo
     return flows
 
 
-def status(flows: Workflows) -> RunStatus:
-    found = flows.get("r")
+def status(flows: Workflows, id: str = "r") -> RunStatus:
+    found = flows.get(id)
     assert found
     return found
 
@@ -431,23 +431,30 @@ def test_a_cancellation_after_a_deploy(chronos: Server) -> None:
 
     flows = chronos.client.workflows("flows", [changing, dunning])
     flows.declare(backoff="1h")
-    for old, new, want in [
-        ("sleep", ["new", "sleep ship"], ["new", "refund"]),
-        ("map", ["new", "map ship"], ["new", "refund"]),
-        ("backoff", ["new", "backoff ship"], ["new", "refund"]),
-        ("charge wait", ["new", "charge wait ship"], ["new", "refund"]),
-        ("sleep", ["", "renamed ship"], ["refund"]),
-        ("sleep", ["", "ship"], ["ship"]),
+    for old, before, inside in [
+        ("sleep", "new", "sleep ship"),
+        ("map", "new", "map ship"),
+        ("backoff", "new", "backoff ship"),
+        ("charge wait", "new", "charge wait ship"),
+        ("sleep", "", "new sleep ship"),
+        ("sleep", "", "renamed ship"),
+        ("sleep", "", "ship"),
     ]:
         code[:] = "", old
         id = flows.add(changing).id
         flows.drain()
-        code[:], calls[:] = new, []
+        code[:], calls[:] = [before, inside], []
         flows.cancel(id)
+        if before:
+            flows.drain()
+            until(lambda: status(flows, id).state == "stalled")  # noqa: B023
+            assert "at step 'new', where nothing compensates" in str(status(flows, id).failure)
+            code[0] = ""
+            flows.retry(id)
         flows.drain()
         with pytest.raises(RunFailed, match="was cancelled"):
             flows.result(id, timeout="0s")
-        assert calls == want, (old, new)
+        assert calls == ["refund"], (old, before, inside)
 
 
 def test_concurrent_calls(chronos: Server) -> None:
@@ -479,7 +486,7 @@ def test_a_step_knows_its_attempt_and_get_its_error(chronos: Server) -> None:
 
     flows = begin(chronos, flaky)
     flows.drain()
-    assert status(flows).failure == "step 'call' has failed: OSError: down"
+    assert status(flows).failure == 'step "call" has failed: OSError: down'
     chronos.advance("1h", drain=flows)
     assert (status(flows).result, status(flows).failure) == (["ok", 2], None)
 

@@ -190,13 +190,12 @@ class BaseWorkflows:
 
     def _get(self, id: str, began: float | None = None) -> RunStatus | None:
         try:
-            run = self._read(id, began, values="true")
+            run = self._read(id, began)
         except NotFoundError as error:
             if error.type == UNKNOWN_RUN:
                 return None
             raise
-        state, values = run["state"], run.get("values", [])
-        failure = run.get("reason") or _retried_failure(values)
+        state, failure = run["state"], run.get("reason")
         if state in _ENDS:
             failure = None if state == "completed" else run_failure(state, run.get("result")).error
         return RunStatus(
@@ -207,7 +206,7 @@ class BaseWorkflows:
             progress=run.get("progress"),
             result=run.get("result") if state == "completed" else None,
             failure=failure or None,
-            cancellation=next((v["data"] for v in values if v["kind"] == "cancellation"), None),
+            cancellation=run.get("cancellation"),
         )
 
     def _poll_result(self, id: str, deadline: float) -> list[Any]:
@@ -403,15 +402,6 @@ def _signal(id: str, name: str, data: object, key: str | None) -> _Request:
     if key is not None:
         require_name("idempotency_key", key)
     return _Request("signal", id, checked_name("a signal", name), data, key)
-
-
-def _retried_failure(values: list[Json]) -> str | None:
-    """Returns the latest error of a step that has no outcome yet."""
-    ended = {v["name"] for v in values if v["kind"] == "outcome" and v["call"] == "step"}
-    for value in reversed(values):
-        if value["kind"] == "failure" and value["name"] not in ended and "error" in value["data"]:
-            return f"step {value['name']!r} has failed: {value['data']['error']}"
-    return None
 
 
 def _deadline(timeout: Duration | None) -> float:

@@ -168,9 +168,9 @@ export async function runPage({ params: [topic = '', id = ''], query }) {
       body: [
         !!run.reason &&
           ui.notice(
-            'bad',
+            run.state === 'stalled' ? 'bad' : 'warn',
             'stall',
-            'The run has stalled: ',
+            run.state === 'stalled' ? 'The run has stalled: ' : 'A step will be retried: ',
             userText(run.reason, dataCharactersMax),
           ),
         run.values_cut && ui.notice('warn', 'cut', cut),

@@ -86,7 +86,7 @@ export async function runList(topic, filter, cursor) {
     ['Started', (run) => time(run.started_ms)],
     ['Changed', (run) => time(run.changed_ms)],
     runs.some((run) => run.reason) && [
-      'Cause of the stall',
+      'Failure',
       (run) => run.reason && reasonEnds(run.reason),
       'wide',
     ],
