@@ -1,6 +1,6 @@
 import { InvalidError } from './errors.js';
 import type { Transport } from './transport.js';
-import { nextTurn } from './waiting.js';
+import { nextTurn, pause } from './waiting.js';
 
 /** What a request or a commit has done to its run. */
 export interface RunResult {
@@ -29,6 +29,8 @@ export function countFitting(parts: Part[], entries: number, bytes: number): num
 
 export const ENTRIES_MAX = 1000;
 const REQUEST_BYTES_MAX = (4 << 20) - 100;
+/** Lets the runs of a shared request join the next one, which they would otherwise just miss. */
+const COMPANY_MS = 1;
 
 /** Has one request in flight. The calls that arrive meanwhile share the next one, in their order. */
 export class Batcher {
@@ -50,9 +52,11 @@ export class Batcher {
 
   async #sendAll(): Promise<void> {
     this.#isSending = true;
-    for (await nextTurn(); this.#waiting.length > 0; await nextTurn()) {
+    await nextTurn();
+    while (this.#waiting.length > 0) {
       const count = countFitting(this.#waiting, ENTRIES_MAX, REQUEST_BYTES_MAX);
       await this.#post(this.#waiting.splice(0, count));
+      await (count > 1 && this.field === 'commits' ? pause(COMPANY_MS) : nextTurn());
     }
     this.#isSending = false;
   }
