@@ -1,3 +1,4 @@
+import { UnavailableError } from './errors.js';
 import { durationText } from './record.js';
 import { ATTEMPT_MS, type Transport } from './transport.js';
 import { now, setImmediate } from './waiting.js';
@@ -15,7 +16,7 @@ export class Endings<R extends { id: string }> {
     private readonly path: string,
   ) {}
 
-  /** Resolves with the run once it has ended, or with nothing at a time of `now`. */
+  /** Resolves with the run once it has ended, or with nothing at a time of `now` or an outage. */
   wait(id: string, endsAt: number): Promise<R | undefined> {
     const wait = { id, endsAt, ...Promise.withResolvers<R | undefined>() };
     this.#add(wait);
@@ -41,7 +42,11 @@ export class Endings<R extends { id: string }> {
         else this.#add(wait);
       }
     } catch (error) {
-      for (const wait of waits) wait.reject(error);
+      for (const wait of waits) {
+        // The outage may concern only the partition of another wait.
+        if (error instanceof UnavailableError) wait.resolve(undefined);
+        else wait.reject(error);
+      }
     }
   }
 }

@@ -147,9 +147,8 @@ export class Turn {
   readonly #commits: Batcher;
   readonly #log: (message: string) => void;
   readonly #stored = new Map<string, Value>();
-  readonly #signals: Value[] = [];
-  /** The sequences of the signals that waits have consumed. */
-  readonly #consumed = new Set<number>();
+  /** The unconsumed ones, by sequence. */
+  readonly #signals = new Map<number, Value>();
   readonly #called = new Set<string>();
   readonly #open = new Set<string>();
   readonly #unsent: Unsent[] = [];
@@ -188,11 +187,11 @@ export class Turn {
     this.#position = positionOf(run.values);
     this.#progress = this.#storedProgress = JSON.stringify(run.progress);
     for (const value of run.values) {
-      if (value.kind === 'signal') this.#signals.push(value);
+      if (value.kind === 'signal') this.#signals.set(value.sequence, value);
       else this.#stored.set(keyOf(value.kind, value.call, value.name, value.index), value);
       if (value.kind !== 'outcome') continue;
       const { signal } = value.data as Outcome;
-      if (signal !== undefined) this.#consumed.add(signal);
+      if (signal !== undefined) this.#signals.delete(signal);
     }
   }
 
@@ -227,9 +226,11 @@ export class Turn {
     if (this.#end) return { json: `"end":${this.#end}`, entries: 0 };
     if (!this.#timers || this.#ready.length > 0) return undefined;
     this.#unsent.push(...this.#failures);
-    const suspend = `"suspend":${JSON.stringify({ timers: this.#timers })}`;
+    // A timer that is left out comes again in the next turn.
+    const timers = this.#timers.sort((a, b) => a.after_ms - b.after_ms).slice(0, ENTRIES_MAX);
+    const suspend = `"suspend":${JSON.stringify({ timers })}`;
     const json = `"cancel_children":${this.#cancelsChildren},${suspend}`;
-    return { json, entries: this.#timers.length };
+    return { json, entries: timers.length };
   }
 
   async #callWorkflow(): Promise<void> {
@@ -495,19 +496,23 @@ export class Turn {
     }
     let outcome = this.#outcome('wait', name);
     if (!outcome) {
-      const isFree = (one: Value) => names.includes(one.name!) && !this.#consumed.has(one.sequence);
-      const signal = this.#signals.find(isFree)?.sequence;
+      const signal = this.#signals.values().find((one) => names.includes(one.name!))?.sequence;
       // The compensation must know of a signal that has come before the cancellation.
       const cancelledAt = this.#find('cancellation')?.sequence ?? Infinity;
       if (signal === undefined || signal > cancelledAt) this.#checkCancellation('wait', name);
-      if (signal !== undefined) this.#consumed.add(signal);
-      else if (after_ms === undefined) return this.#suspend();
-      else if (!this.#hasPassed('wait', name)) {
+      if (signal !== undefined) this.#signals.delete(signal);
+      else if (after_ms === undefined) {
+        // Without a deadline, nothing else would tell that the run has reached this call.
+        if (!this.#find('failure', 'wait', name)) {
+          this.#failures.push(valueOf('failure', 'wait', name, '{"waiting":true}'));
+        }
+        return this.#suspend();
+      } else if (!this.#hasPassed('wait', name)) {
         return this.#suspend({ call: 'wait', name, index: 0, after_ms });
       }
       outcome = this.#store('wait', name, JSON.stringify({ signal }));
     }
-    const signal = this.#signals.find(({ sequence }) => sequence === outcome.signal);
+    const signal = outcome.signal === undefined ? undefined : this.#run.values[outcome.signal];
     return signal && { name: signal.name!, data: exact(`the data of wait "${name}"`, signal.data) };
   }
 

@@ -265,6 +265,8 @@ export class Workflows {
     for (;;) {
       const ended = await this.#endings.wait(id, Math.min(endsAt, now() + POLL_MS));
       const run = ended ? statusOf(ended) : await this.get(id);
+      // Its start may be on its way from an outbox or a producer.
+      if (!run && timeout !== 'forever' && now() < endsAt) continue;
       if (!run) throw new NotFoundError(`run "${id}" has not started, or has expired`);
       const { state, failure = '' } = run;
       if (state === 'completed') return run.result as R;

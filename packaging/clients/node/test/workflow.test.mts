@@ -9,11 +9,14 @@ import {
   RetryError,
   type Run,
   RunCancelled,
+  UnavailableError,
   type Workflow,
   type WorkflowSettings,
   workflow,
 } from 'chronosdb';
 import { startServer } from 'chronosdb/testing';
+
+import { Transport } from '../dist/transport.js';
 
 async function start(t: TestContext, workflows: Workflow[], settings: WorkflowSettings = {}) {
   const chronos = await startServer({ logger: { warn() {} } });
@@ -314,6 +317,8 @@ test('a cancellation after a deploy', async (t) => {
     ['map', 'new', 'map ship'],
     ['backoff', 'new', 'backoff ship'],
     ['charge wait', 'new', 'charge wait ship'],
+    ['charge wait', 'charge new', 'wait ship'],
+    ['charge wait', '', 'wait ship'],
     ['sleep', '', 'renamed ship'],
     ['sleep', '', 'new sleep ship'],
     ['sleep', '', 'ship'],
@@ -329,7 +334,7 @@ test('a cancellation after a deploy', async (t) => {
       await queue.drain();
       while ((await queue.get(id))?.state !== 'stalled');
       assert.match(`${(await queue.get(id))?.failure}`, /at step "new", where nothing compensates/);
-      code[0] = '';
+      code[0] = before.replace('new', '');
       await queue.retry(id);
     }
     await queue.drain();
@@ -407,6 +412,50 @@ test('with tx, a call inserts a row that the server takes', async (t) => {
   await chronos.advance('2h', { drain: queue });
   for (const id of ['r', 's']) assert.deepEqual(await queue.result(id), ['text', 7, null]);
   await assert.rejects(queue.result('cancelled'), { state: 'cancelled' });
+});
+
+test('more steps are in backoff than a commit has timers', async (t) => {
+  const flaky = ({ attempt }: { attempt: number }) => assert.equal(attempt, 2);
+  const wide = workflow('wide', async (run) => {
+    await Promise.all(Array.from({ length: 1001 }, (_, i) => run.step(`${i}`, flaky)));
+  });
+  const { chronos, queue } = await start(t, [wide], { backoff: '1m' });
+  const { id } = await queue.add(wide, null);
+  await chronos.advance('1h', { drain: queue });
+  assert.equal((await queue.get(id))?.state, 'completed');
+});
+
+test('waits consume each signal once, across replays', async (t) => {
+  const collect = workflow('collect', async (run) => {
+    const found = [];
+    for (const name of 'baab') found.push((await run.wait(`${found.length}`, name))?.data);
+    return found;
+  });
+  const { queue } = await start(t, [collect]);
+  const { id } = await queue.add(collect, null);
+  for (const [i, name] of [...'abab'].entries()) {
+    await queue.signal(id, name, i);
+    await queue.drain();
+  }
+  assert.deepEqual(await queue.result(id, { timeout: 0 }), [1, 0, 2, 3]);
+});
+
+test('result outlasts an outage of another partition, and waits for a start', async (t) => {
+  const echo = workflow('echo', (run) => run.data);
+  const { queue } = await start(t, [echo]);
+  const get = queue.get.bind(queue);
+  t.mock.method(queue, 'get', async (id: string) => {
+    const run = await get(id);
+    await queue.add(echo, 7, { id });
+    await queue.drain();
+    return run;
+  });
+  const { call } = Transport.prototype;
+  t.mock.method(Transport.prototype, 'call', function (this: Transport, request: { path: string }) {
+    const isShared = request.path.endsWith('runs/wait');
+    return isShared ? Promise.reject(new UnavailableError('down')) : call.call(this, request);
+  });
+  assert.equal(await queue.result('late', { timeout: '30s' }), 7);
 });
 
 test('waits that share a request have their own results and timeouts', async (t) => {

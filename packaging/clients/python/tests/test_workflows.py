@@ -436,6 +436,8 @@ def test_a_cancellation_after_a_deploy(chronos: Server) -> None:
         ("map", "new", "map ship"),
         ("backoff", "new", "backoff ship"),
         ("charge wait", "new", "charge wait ship"),
+        ("charge wait", "charge new", "wait ship"),
+        ("charge wait", "", "wait ship"),
         ("sleep", "", "new sleep ship"),
         ("sleep", "", "renamed ship"),
         ("sleep", "", "ship"),
@@ -449,7 +451,7 @@ def test_a_cancellation_after_a_deploy(chronos: Server) -> None:
             flows.drain()
             until(lambda: status(flows, id).state == "stalled")  # noqa: B023
             assert "at step 'new', where nothing compensates" in str(status(flows, id).failure)
-            code[0] = ""
+            code[0] = before.removesuffix("new")
             flows.retry(id)
         flows.drain()
         with pytest.raises(RunFailed, match="was cancelled"):
@@ -477,6 +479,125 @@ def test_concurrent_calls(chronos: Server) -> None:
     flows.add(maps)
     with pytest.raises(InvalidError, match="children of one map"):
         flows.drain()
+
+
+@pytest.mark.parametrize("pauses", [False, True])
+def test_a_cancellation_reaches_waiting_branches(chronos: Server, pauses: bool) -> None:
+    @workflow("limited")
+    async def limited(run: AsyncRun) -> None:
+        slots = asyncio.Semaphore(2)
+
+        async def send(name: str) -> None:
+            async with slots:
+                await run.step(name, partial(calls.append, name))
+
+        async def leg() -> None:
+            try:
+                await asyncio.gather(*(send(f"ship {n}") for n in range(10)))
+            except RunCancelled:
+                if pauses:
+                    await run.sleep("replay", "0s")
+                await run.step("unpack", partial(calls.append, "unpack"))
+                raise
+
+        await run.step("book", lambda: flows.cancel("r"))
+        try:
+            await asyncio.gather(leg())
+        except RunCancelled:
+            await asyncio.gather(run.step("refund", partial(calls.append, "refund")))
+            raise
+
+    flows = begin(chronos, limited)
+    chronos.advance("1s", drain=flows)
+    assert (status(flows).state, calls) == ("cancelled", ["unpack", "refund"])
+
+
+def test_a_step_that_its_task_group_has_cancelled_stays_ended(chronos: Server) -> None:
+    bugs = [KeyError("a bug")]
+
+    @workflow("group")
+    async def group(run: AsyncRun) -> None:
+        has_begun = asyncio.Event()
+
+        async def hang() -> None:
+            calls.append("hang")
+            has_begun.set()
+            await asyncio.Event().wait()
+
+        async def spoil() -> None:
+            if bugs:
+                await has_begun.wait()
+                raise bugs.pop()
+            await run.step("bad", lambda: 1 / 0, attempts=1)
+
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(run.step("hang", hang))
+                tasks.create_task(spoil())
+        except* StepError:
+            await run.step("refund", partial(calls.append, "refund"))
+        await run.sleep("replay", "1m")
+
+    flows = begin(chronos, group)
+    with pytest.raises(ExceptionGroup):
+        flows.drain()
+    for by in "1h", "1m":
+        chronos.advance(by, drain=flows)
+    assert (status(flows).state, calls) == ("completed", ["hang", "hang", "refund"])
+
+
+def test_a_backoff_in_a_task_group_fails_no_sibling(chronos: Server) -> None:
+    @workflow("group")
+    async def group(run: AsyncRun) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            for n in 1, 2, 3:
+                tasks.create_task(run.step(f"{n}", lambda: 1 / (run.attempt - 1), backoff=f"{n}m"))
+
+    flows = begin(chronos, group)
+    chronos.advance("1h", drain=flows)
+    assert status(flows).state == "completed"
+
+
+def test_a_caught_misuse_fails_the_attempt(chronos: Server) -> None:
+    bodies: dict[str, Callable[[Run], object]] = {
+        "is repeated": lambda run: [run.step("a", int), run.step("a", int)],
+        "with a unit": lambda run: run.sleep("a", "5"),
+        "names no signal": lambda run: run.wait("a", []),
+        "name of a workflow": lambda run: run.call("a", ""),
+        "do not nest": lambda run: run.step("a", lambda: run.sleep("b", "1s"), attempts=1),
+    }
+
+    @workflow("careless")
+    def careless(run: Run) -> None:
+        try:
+            bodies[run.data](run)
+        except Exception:
+            run.step("refund", partial(calls.append, "refund"))
+
+    flows = begin(chronos, notify, careless)
+    flows.drain()
+    for text in bodies:
+        flows.add(careless, text, id=text)
+        with pytest.raises(InvalidError, match=text):
+            flows.drain()
+    assert "refund" not in calls
+    bodies.update(dict.fromkeys(bodies, lambda run: run.step("a", int)))
+    chronos.advance("1h", drain=flows)
+    assert ("refund" not in calls, status(flows, "do not nest").state) == (True, "completed")
+
+
+def test_result_waits_for_a_start(chronos: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read_and_start(id: str, **_: str) -> object:
+        try:
+            return read(id)
+        finally:
+            flows.add(notify, id=id)
+            flows.drain()
+
+    flows = begin(chronos, notify)
+    read = flows._read
+    monkeypatch.setattr(flows, "_read", read_and_start)
+    assert flows.result("late", timeout="30s") is None
 
 
 def test_a_step_knows_its_attempt_and_get_its_error(chronos: Server) -> None:

@@ -213,7 +213,12 @@ class BaseWorkflows:
         """Makes one request. The list has the result, or is empty if there is time for another."""
         longest = min(ATTEMPT_TIMEOUT, self._client._settings.timeout) / 2
         wait = max(0, min(deadline - time.monotonic(), longest))
-        run = self._read(id, wait=f"{math.ceil(wait * 1000)}ms")
+        try:
+            run = self._read(id, wait=f"{math.ceil(wait * 1000)}ms")
+        except NotFoundError as error:
+            if error.type == UNKNOWN_RUN and time.monotonic() < deadline < math.inf:
+                return []  # Its start may be on its way from an outbox or a producer.
+            raise
         if run["state"] == "completed":
             return [run.get("result")]
         if run["state"] in _ENDS:

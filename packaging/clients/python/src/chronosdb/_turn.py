@@ -4,9 +4,11 @@ Each call is a generator, so that threads and coroutines share its rules. It yie
 for, a step's function to call, or None to let other tasks run.
 """
 
+import asyncio
 import inspect
 import math
 import random
+import sys
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
@@ -14,8 +16,8 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from functools import partial
-from typing import Any, NoReturn, TypedDict
+from functools import partial, wraps
+from typing import Any, Concatenate, NoReturn, TypedDict
 
 from ._commits import Committer, take
 from ._errors import ChildError, InvalidError, RunCancelled, RunFailed, StepError
@@ -37,6 +39,7 @@ _PART_BYTES_MAX = 3 << 19
 # The turn in whose step the caller is, and the attempt of that step.
 _stepping: ContextVar[tuple[object, int]] = ContextVar("chronosdb_step", default=(None, 0))
 _CANCELLED = {"cancelled": True}
+_INTERRUPTED = {"error": "CancelledError: its task was cancelled"}
 _CANCELLED_END = {"end": {"state": "cancelled"}}
 
 
@@ -62,6 +65,22 @@ class _TurnOver(BaseException):
     """Unwinds a workflow. Each later call raises it again, so no step in `finally` runs early."""
 
 
+def _strict[**P, T](
+    call: Callable[Concatenate[Turn, P], Steps[T]],
+) -> Callable[Concatenate[Turn, P], Steps[T]]:
+    """Makes a misuse fail the job's attempt, even if the workflow catches it."""
+
+    @wraps(call)
+    def checked(turn: Turn, /, *args: P.args, **kwargs: P.kwargs) -> Steps[T]:
+        try:
+            return (yield from call(turn, *args, **kwargs))
+        except InvalidError as error:
+            turn._abandon(error)
+            raise
+
+    return checked
+
+
 class Turn:
     """One call of a workflow's function. Concurrent steps may use it from several threads."""
 
@@ -80,6 +99,7 @@ class Turn:
             elif (kind, call) == ("outcome", "wait"):
                 self._signals.pop(value["data"].get("signal"), None)
         self.data: Any = self._stored["data", "", ""][0]["data"]
+        self.task: asyncio.Task[Any] | None = None  # of an async workflow
 
         self._lock = threading.RLock()
         self._called: set[tuple[str, str]] = set()
@@ -89,6 +109,7 @@ class Turn:
         self._raised_at: tuple[str, str] | None = None  # the cancellation, until a call follows
         self._revision, self._is_cancelled = run["revision"], run.get("cancelled", False)
         self._has_raised_cancellation = self._cancels_children = False
+        self._branches: set[asyncio.Task[Any]] = set()  # They have yet to get the cancellation.
         self._progress = self._sent_progress = run.get("progress")
         self._values: deque[Json] = deque()  # not yet sent
         self._failures: list[Json] = []  # They wait for the commit that has their timers.
@@ -100,14 +121,19 @@ class Turn:
         self._may_commit = True
         self._verdict: Exception | None = None  # It settles the job, whatever the workflow does.
 
+    @_strict
     def step(self, name: str, function: Callable[[], object], options: StepOptions) -> Steps[Any]:
         rules = self._job._step_rules | _rules_of(options)
         if not callable(function):
             raise InvalidError(f"step {name!r} needs a function, as in lambda: send(mail)")
         with self._calling("step", name) as stored:
-            outcome = (
-                (yield from self._attempt(name, function, rules)) if stored is None else stored
-            )
+            try:
+                outcome = (
+                    (yield from self._attempt(name, function, rules)) if stored is None else stored
+                )
+            except asyncio.CancelledError:
+                self._interrupt(name)
+                raise
             if outcome == _CANCELLED:
                 # Its siblings get the cancellation too, or end, before any compensation begins.
                 yield None
@@ -118,12 +144,23 @@ class Turn:
                 raise StepError(name, outcome["error"])
             return outcome.get("value")
 
+    def _interrupt(self, name: str) -> None:
+        """Keeps a step whose task the workflow has cancelled from beginning again in a replay."""
+        if not (self._is_over or self._job.stop_reason):
+            self._failures = [one for one in self._failures if one["name"] != name]
+            self._timers = [one for one in self._timers if one["name"] != name]
+            if self._has_raised_cancellation:  # In a replay, a StepError could preempt it.
+                self._cancel("step", name)
+            else:
+                self._store("step", name, _INTERRUPTED)
+
     def step_attempt(self) -> int:
         turn, attempt = _stepping.get()
         if turn is not self:
             raise InvalidError("run.attempt is read outside a step; read it in the step's function")
         return attempt
 
+    @_strict
     def sleep(self, name: str, duration: Duration) -> Steps[None]:
         ms = milliseconds_of(f"the duration of sleep {name!r}", duration)
         with self._calling("sleep", name) as outcome:
@@ -132,6 +169,7 @@ class Turn:
                 yield from self._await_deadline("sleep", name, 0, ms)
                 self._store("sleep", name, {})
 
+    @_strict
     def wait(
         self, name: str, signals: str | Sequence[str], timeout: Duration | None
     ) -> Steps[Signal | None]:
@@ -159,10 +197,16 @@ class Turn:
         if found is not None:
             del self._signals[found]
             return self._store("wait", name, {"signal": found})
+        if ms is None and not self._stored["failure", "wait", name]:
+            # Without a deadline, nothing else would tell that the run has reached this call.
+            marker = {"kind": "failure", "call": "wait", "name": name, "data": {"waiting": True}}
+            self._failures.append(marker)
         yield from self._suspend() if ms is None else self._await_deadline("wait", name, 0, ms)
         return self._store("wait", name, {})
 
+    @_strict
     def map(self, name: str, workflow: str, items: Iterable[object]) -> Steps[list[Any]]:
+        checked_name("a workflow", workflow)
         if isinstance(items, str | bytes | set | frozenset) or not isinstance(items, Iterable):
             raise InvalidError(f"map {name!r} has got a {type(items).__name__}; give a list")
         with self._calling("map", name) as outcome:
@@ -220,6 +264,9 @@ class Turn:
                 last, error = None, _uncompensated(self._position, self._raised_at)
         if last:
             self._values += self._failures
+        else:  # A bug or a shutdown has cancelled those steps, so the next attempt runs them.
+            with self._lock:
+                self._values = deque(one for one in self._values if one["data"] is not _INTERRUPTED)
         yield from self._commit(last)
         if not self._job._is_settled and (cause := self._verdict or error):
             raise cause
@@ -252,13 +299,12 @@ class Turn:
         if (call, name) in self._called:
             raise InvalidError(f"{call} {name!r} is repeated; give each call a name of its own")
         other = next(iter(self._open), None)
-        if other and not (other[0] == "step" and (call == "step" or self._has_raised)):
-            error = InvalidError(
+        is_beside_steps = other and other[0] == "step" and (call == "step" or self._has_raised)
+        if other and not is_beside_steps and not self._is_in_old_branch():
+            raise InvalidError(
                 f"{call} {name!r} began before {other[0]} {other[1]!r} had ended, and only steps "
                 "may run concurrently; await one after the other, or make them children of one map"
             )
-            self._abandon(error)  # The other call would suspend the run, and hide the error.
-            raise error
         self._called.add((call, name))
         self._open[call, name] = self._raised_at = None
         if self._position == (call, name):
@@ -270,7 +316,16 @@ class Turn:
             raise _TurnOver
 
     def _must_cancel(self) -> bool:
-        return self._is_cancelled and not self._has_raised_cancellation
+        return self._is_in_old_branch() if self._has_raised_cancellation else self._is_cancelled
+
+    def _is_in_old_branch(self) -> bool:
+        """Tells whether the task is older than the cancellation, and does not know of it yet."""
+        if not self._branches or (task := asyncio.current_task()) not in self._branches:
+            return False
+        handled = _leaves(error) if (error := sys.exception()) else []
+        if any(isinstance(one, RunCancelled | asyncio.CancelledError) for one in handled):
+            self._branches -= {task}
+        return task in self._branches
 
     def _check_cancellation(self, call: str, name: str) -> None:
         if self._must_cancel():
@@ -282,6 +337,10 @@ class Turn:
         return _CANCELLED if self._position else self._store(call, name, _CANCELLED)
 
     def _raise_cancellation(self, call: str, name: str) -> NoReturn:
+        if self.task:
+            if not self._has_raised_cancellation:
+                self._branches = asyncio.all_tasks()
+            self._branches -= {self.task, asyncio.current_task()}
         self._has_raised_cancellation, self._raised_at = True, (call, name)
         raise RunCancelled
 
@@ -332,6 +391,8 @@ class Turn:
             value = yield function
         except Exception as error:
             self._job.check()
+            if isinstance(self._verdict, InvalidError):  # A nested call is no failure of the step.
+                raise _TurnOver from None
             if not isinstance(error, Defer):
                 log.warning("step %r of run %s has failed", name, self.id, exc_info=error)
             return _judge(error, rules, attempt)

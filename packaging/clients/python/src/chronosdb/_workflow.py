@@ -67,6 +67,9 @@ class _BaseRun:
         """Sets what `get` shows from the next commit on, as up to 1 KiB of JSON."""
         self._turn.progress(value)
 
+    def _map(self, name: str, child: Workflow | str, items: Iterable[object]) -> Steps[list[Any]]:
+        return self._turn.map(name, child.name if isinstance(child, Workflow) else child, items)
+
 
 class Run(_BaseRun):
     """One execution of a workflow. Each call of one kind needs a name of its own."""
@@ -91,7 +94,7 @@ class Run(_BaseRun):
 
     def map(self, name: str, workflow: Workflow | str, items: Iterable[object]) -> list[Any]:
         """Runs a child for each item. Once all have ended, it returns or raises `ChildError`."""
-        return _drive(self._turn.map(name, name_of(workflow), items))
+        return _drive(self._map(name, workflow, items))
 
     def call(self, name: str, workflow: Workflow | str, data: object = None) -> Any:
         """Is `map` with one child."""
@@ -127,7 +130,7 @@ class AsyncRun(_BaseRun):
         return await self._drive(self._turn.wait(name, signals, timeout))
 
     async def map(self, name: str, workflow: Workflow | str, items: Iterable[object]) -> list[Any]:
-        return await self._drive(self._turn.map(name, name_of(workflow), items))
+        return await self._drive(self._map(name, workflow, items))
 
     async def call(self, name: str, workflow: Workflow | str, data: object = None) -> Any:
         return (await self.map(name, workflow, [data]))[0]
@@ -184,6 +187,7 @@ def play(workflow: Workflow, turn: Turn) -> None:
 
 async def play_async(workflow: Workflow, turn: Turn) -> None:
     run, result, error = AsyncRun(turn), None, None
+    turn.task = asyncio.current_task()
     try:
         running: Any = workflow.function(run)
         result = await running
