@@ -56,6 +56,8 @@ type Node struct {
 	keys      keyWatch
 	lookups   lookups
 	sweeper   *sweeper
+	// remoteWaits has an element for each wait for results at another broker.
+	remoteWaits chan struct{}
 
 	httpWorkers httpWorkers
 	// These two belong to isOrdered.

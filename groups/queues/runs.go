@@ -44,6 +44,7 @@ var (
 )
 
 func (n *Node) serveRuns() {
+	n.remoteWaits = make(chan struct{}, remoteWaitsMax)
 	handleAtHome(n, changeRunsCall, (*partition.Runs).Do)
 	handleAtHome(n, listRunsCall, (*partition.Runs).List)
 	handleAtHome(n, getRunCall,

@@ -7,18 +7,23 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/timer/run"
 )
 
 // This file waits for the ends of runs.
 
 const (
-	// resultWaitMax is the part of a wait for results that fits into one RPC.
-	resultWaitMax = 3 * time.Second
+	// remoteWaitsMax leaves most of the RPCs that a broker may have in flight to other work.
+	remoteWaitsMax = 4096
 	// resultLinger is how long the first result waits for those of other homes, which one request of
 	// a worker has often ended together with it.
 	resultLinger = time.Millisecond
 )
+
+// resultWaits has the lengths of the calls that make up one wait. An abandoned RPC runs to its end,
+// so it must not be much longer than the wait has been.
+var resultWaits = task.NewBackoff(100*time.Millisecond, 3*time.Second)
 
 type runsWait struct {
 	Lookups []run.Lookup  `json:"lookups"`
@@ -83,10 +88,26 @@ func (n *Node) awaitAtHome(
 	ctx context.Context, home share.Partition, lookups []run.Lookup, wait time.Duration,
 ) ([]*run.Run, error) {
 	clock := n.o.Replicas.Clock()
-	for end := clock.Elapsed() + wait; ; wait = end - clock.Elapsed() {
-		runs, err := callHome(ctx, n, awaitRunsCall, home, runsWait{lookups, min(wait, resultWaitMax)})
-		if err != nil || len(runs) > 0 || wait <= resultWaitMax {
+	end := clock.Elapsed() + wait
+	for part := resultWaits.Min; ; part = resultWaits.Next(part) {
+		runs, err := n.awaitOnce(ctx, home, runsWait{lookups, min(wait, part)})
+		wait = end - clock.Elapsed()
+		if err != nil || len(runs) > 0 || wait <= 0 {
 			return runs, err
 		}
 	}
+}
+
+func (n *Node) awaitOnce(
+	ctx context.Context, home share.Partition, q runsWait,
+) ([]*run.Run, error) {
+	if _, err := n.Leading(home); err != nil {
+		select {
+		case n.remoteWaits <- struct{}{}:
+			defer func() { <-n.remoteWaits }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return callHome(ctx, n, awaitRunsCall, home, q)
 }

@@ -19,6 +19,9 @@ const (
 	runSweepInterval, runSweepWaitMax = 10 * time.Second, 5 * time.Second
 	// runSweepRoundsMax bounds the batches of one sweep of a partition.
 	runSweepRoundsMax = 200
+	// fullSweepEvery is how many sweeps pass between two that begin at the earliest time. Only a clock
+	// that has gone back can leave a run for them.
+	fullSweepEvery = 360
 )
 
 // sweeper forgets the expired runs of the partitions that this node leads, and gives a new turn to
@@ -33,8 +36,10 @@ type sweeper struct {
 // sweepNote is what a partition's sweep leaves for the next one.
 type sweepNote struct {
 	delivered partition.Delivered
-	counts    run.Counts
-	failures  uint // in a row
+	// No run is left with a time before cleared. The index is slow to pass over their deleted keys.
+	cleared          run.UnixMs
+	counts           run.Counts
+	sweeps, failures uint // the latter in a row
 }
 
 type sweptPartition struct {
@@ -105,8 +110,12 @@ func (note *sweepNote) report(logger *zap.Logger, err error) {
 func (s *sweeper) sweep(p *partition.Partition, home share.Partition, note *sweepNote) error {
 	ctx, cancel := context.WithTimeout(s.n.keeper.tasks.Context(), runSweepWaitMax)
 	defer cancel()
+	note.sweeps++
+	if note.sweeps%fullSweepEvery == 0 {
+		note.cleared = 0
+	}
 	for range runSweepRoundsMax {
-		found, err := p.Runs().Survey(ctx, note.delivered.Before)
+		found, err := p.Runs().Survey(ctx, note.cleared, note.delivered.Before)
 		if err != nil {
 			return err
 		}
@@ -118,6 +127,9 @@ func (s *sweeper) sweep(p *partition.Partition, home share.Partition, note *swee
 			next = note.delivered
 		}
 		if len(requests) == 0 {
+			if len(found.Overdue) == 0 {
+				note.cleared = min(note.delivered.Before, found.Delivered.Before)
+			}
 			note.delivered = next
 			return nil
 		}

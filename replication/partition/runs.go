@@ -31,7 +31,7 @@ type Runs struct {
 		lockorder.Mutex[lockorder.Runs]
 		facts  unappliedFacts
 		recent run.Recent
-		// waiters is by run. The HTTP API's limit on polls bounds it.
+		// waiters is by run. The limits on polls and on RPCs bound it.
 		waiters map[string][]task.Signal
 	}
 }

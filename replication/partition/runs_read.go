@@ -193,8 +193,9 @@ func (r *Runs) Age() {
 	r.mu.recent.Age()
 }
 
-// Survey finds the expired runs, and the open ones that were due before a time.
-func (r *Runs) Survey(ctx context.Context, before clock.UnixMs) (s Survey, _ error) {
+// Survey finds the expired runs, and the open ones that were due before a time. It skips those
+// whose times are before from.
+func (r *Runs) Survey(ctx context.Context, from, before clock.UnixMs) (s Survey, _ error) {
 	err := r.read(ctx, nil, func(facts run.Facts, v view) error {
 		// Schedule.FirstDue may not know yet what this read has applied.
 		first, err := r.p.Schedule().Summary().First(entry.MinKey)
@@ -203,10 +204,10 @@ func (r *Runs) Survey(ctx context.Context, before clock.UnixMs) (s Survey, _ err
 			s.Counts, err = run.Count(facts)
 		}
 		if err == nil {
-			s.Expired, err = run.Expired(facts, v.now)
+			s.Expired, err = run.Expired(facts, from, v.now)
 		}
 		if err == nil {
-			s.Overdue, err = run.Overdue(facts, before)
+			s.Overdue, err = run.Overdue(facts, from, before)
 		}
 		return err
 	})

@@ -341,7 +341,7 @@ func TestRevisionFencesWorkers(t *testing.T) {
 	h.want(Done, Request{Op: OpSweep, ID: "a", At: h.Now})
 	equal(h, "repairs before the due time", h.last.Repairs, 0)
 	h.Now++
-	overdue, err := Overdue(h, h.Now)
+	overdue, err := Overdue(h, h.Now-1, h.Now)
 	h.must(err)
 	h.do(overdue...)
 	equal(h, "repairs", h.last.Repairs, 1)
@@ -433,7 +433,7 @@ func TestRunsExpire(t *testing.T) {
 	equal(h, "the list", fmt.Sprint(h.list(Query{})), "[early]")
 	h.want(Done, start("ended"))
 	equal(h, "values of the new run", h.head("ended").Count, 1)
-	expired, err := Expired(h, h.Now)
+	expired, err := Expired(h, 0, h.Now)
 	h.must(err)
 	h.do(expired...)
 	equal(h, "the stored runs", fmt.Sprint(h.ids()), "[early ended]")

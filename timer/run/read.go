@@ -175,25 +175,24 @@ func (q *Query) matches(h *Head, now UnixMs) bool {
 		cmp.Or(q.Workflow, h.Workflow) == h.Workflow && cmp.Or(q.Version, h.Version) == h.Version
 }
 
-// Expired returns up to EntriesMax requests that forget expired runs.
-func Expired(facts Facts, now UnixMs) (all []Request, err error) {
+// Expired returns up to EntriesMax requests that forget the runs that have expired from a time on.
+func Expired(facts Facts, from, now UnixMs) (all []Request, err error) {
 	for _, s := range States {
 		if s.expires() && err == nil {
-			all, err = appendSweeps(all, facts, s, now+1, math.MinInt64)
+			all, err = appendSweeps(all, facts, s, from, now+1, math.MinInt64)
 		}
 	}
 	return all, err
 }
 
-// Overdue returns up to EntriesMax requests that give new turns to the runs that were due before a
-// time. They may be sent once no job of those wake-ups is left.
-func Overdue(facts Facts, before UnixMs) ([]Request, error) {
-	return appendSweeps(nil, facts, Open, before, before)
+// Overdue returns up to EntriesMax requests that give new turns to the runs that were due in [from,
+// before). They may be sent once no job of those wake-ups is left.
+func Overdue(facts Facts, from, before UnixMs) ([]Request, error) {
+	return appendSweeps(nil, facts, Open, from, before, before)
 }
 
-func appendSweeps(all []Request, facts Facts, s State, before, at UnixMs) ([]Request, error) {
-	from, to := dueKey(s, math.MinInt64, ""), dueKey(s, before, "")
-	err := facts.FactKeys(from, to, func(key string) bool {
+func appendSweeps(all []Request, facts Facts, s State, from, to, at UnixMs) ([]Request, error) {
+	err := facts.FactKeys(dueKey(s, from, ""), dueKey(s, to, ""), func(key string) bool {
 		if len(all) < EntriesMax {
 			all = append(all, Request{Op: OpSweep, ID: key[dueKeyBytes:], At: at})
 		}
