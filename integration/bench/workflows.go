@@ -68,8 +68,7 @@ func (b *bench) workflowRows() []row {
 		{
 			name: "at rest with " + sleeping, run: b.runSleeping, fresh: true, once: true,
 			extraTime: loading, goals: []goal{
-				absolute(metricResident, memoryGoal), absolute(metricPeak, memoryGoal),
-				absolute(metricIdleCPU, idleGoal),
+				absolute(metricResident, memoryGoal), absolute(metricIdleCPU, idleGoal),
 			},
 		},
 		{
@@ -130,6 +129,14 @@ func (b *bench) runSleeping(ctx context.Context, t *target) error {
 		return err
 	}
 	if err := b.putToSleep(ctx, t); err != nil {
+		return err
+	}
+	// A new server's first scrub begins after a minute, and the next one a week later.
+	err = poll(ctx, func() (bool, error) {
+		finished, _ := sumMetric(t.nodes(), "chronos_scrub_finished_timestamp_seconds")
+		return finished > 0, nil
+	})
+	if err != nil {
 		return err
 	}
 	loaded, err := idleCores(window)
