@@ -162,8 +162,9 @@ func (c *Commit) check() error {
 
 func (v *NewValue) check() error {
 	l := v.label()
-	if v.Kind != KindOutcome && v.Kind != KindFailure {
-		return fmt.Errorf("%s has the kind %.40q; want outcome or failure", l.describe(), v.Kind)
+	if v.Kind != KindOutcome && v.Kind != KindFailure && v.Kind != KindWaiting {
+		return fmt.Errorf("%s has the kind %.40q; want outcome, failure or waiting", l.describe(),
+			v.Kind)
 	}
 	return cmp.Or(l.check(), checkValue("the value of "+l.describe(), v.Data, ValueBytesMax))
 }

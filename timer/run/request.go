@@ -65,7 +65,7 @@ type Commit struct {
 	End     *End        `json:"end,omitempty"`
 }
 
-// NewValue is the outcome of a call, or the failure of a step's attempt.
+// NewValue is the outcome of a call, the failure of a step's attempt, or the beginning of a wait.
 type NewValue struct {
 	Kind  Kind            `json:"kind"`
 	Call  Call            `json:"call"`

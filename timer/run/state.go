@@ -107,7 +107,7 @@ func (h *Head) isOverfull() bool { return h.Count > ValuesMax || h.Bytes > Bytes
 // Kind says what a value is. The texts are part of the API.
 type Kind string
 
-// Workers store only the kinds KindOutcome and KindFailure.
+// Workers store only the kinds KindOutcome, KindFailure and KindWaiting.
 const (
 	KindData         Kind = "data"     // the run's argument
 	KindOutcome      Kind = "outcome"  // of a call
@@ -118,6 +118,7 @@ const (
 	KindSignal       Kind = "signal"
 	KindCancellation Kind = "cancellation"
 	KindResult       Kind = "result"
+	KindWaiting      Kind = "waiting" // the run has reached a wait that has no deadline
 )
 
 // Call is a kind of call that a workflow makes. The texts are part of the API.
@@ -135,7 +136,7 @@ const (
 var (
 	kinds = []Kind{
 		KindData, KindOutcome, KindFailure, KindDeadline, KindChildren, KindChild, KindSignal,
-		KindCancellation, KindResult,
+		KindCancellation, KindResult, KindWaiting,
 	}
 	calls = []Call{"", CallStep, CallSleep, CallWait, CallMap}
 )

@@ -13,10 +13,10 @@ import (
 
 const showHelp = `Show a run with its calls, and the signals that no wait has consumed.
 
-A call appears once it has stored something, so a step in its first attempt is missing, and so is a
-wait without a timeout. The columns are:
+A call appears once it has stored something, so a step in its first attempt is missing. The columns
+are:
 
-  SINCE     when the call first stored something: a failure, a deadline, children or its outcome
+  SINCE     when the call first failed, began to wait, or ended
   ENDED     when its outcome was stored
   ATTEMPTS  the attempts of a step that have ended, without the deferred ones
   OUTCOME   how the call has ended, or what it waits for

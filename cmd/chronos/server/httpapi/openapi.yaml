@@ -4292,7 +4292,7 @@ components:
             type: object
             required: [kind, sequence, at_ms, data]
             properties:
-              kind: { type: string, x-extensible-enum: [data, outcome, failure, deadline, children, child, signal, cancellation, result] }
+              kind: { type: string, x-extensible-enum: [data, outcome, failure, deadline, children, child, signal, cancellation, result, waiting] }
               call: { $ref: "#/components/schemas/RunCall" }
               name: { type: string }
               index: { type: integer, format: int64, description: "The attempt of a step, or the place of a child" }
@@ -4347,7 +4347,7 @@ components:
             additionalProperties: false
             required: [kind, call, name]
             properties:
-              kind: { type: string, enum: [outcome, failure] }
+              kind: { type: string, enum: [outcome, failure, waiting] }
               call: { $ref: "#/components/schemas/RunCall" }
               name: { type: string }
               index: { type: integer, format: int64 }

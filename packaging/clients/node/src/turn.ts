@@ -503,8 +503,8 @@ export class Turn {
       if (signal !== undefined) this.#signals.delete(signal);
       else if (after_ms === undefined) {
         // Without a deadline, nothing else would tell that the run has reached this call.
-        if (!this.#find('failure', 'wait', name)) {
-          this.#failures.push(valueOf('failure', 'wait', name, '{"waiting":true}'));
+        if (!this.#find('waiting', 'wait', name)) {
+          this.#failures.push(valueOf('waiting', 'wait', name, 'null'));
         }
         return this.#suspend();
       } else if (!this.#hasPassed('wait', name)) {

@@ -197,10 +197,9 @@ class Turn:
         if found is not None:
             del self._signals[found]
             return self._store("wait", name, {"signal": found})
-        if ms is None and not self._stored["failure", "wait", name]:
+        if ms is None and not self._stored["waiting", "wait", name]:
             # Without a deadline, nothing else would tell that the run has reached this call.
-            marker = {"kind": "failure", "call": "wait", "name": name, "data": {"waiting": True}}
-            self._failures.append(marker)
+            self._failures.append({"kind": "waiting", "call": "wait", "name": name})
         yield from self._suspend() if ms is None else self._await_deadline("wait", name, 0, ms)
         return self._store("wait", name, {})
 

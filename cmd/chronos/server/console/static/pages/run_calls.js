@@ -166,8 +166,7 @@ export function callsCard(run) {
     ['Time since the start', span, 'wide'],
     ['Details', details, 'wide'],
   ]);
-  const note =
-    'A step appears when its first attempt has ended, and a wait without a timeout when it is over.';
+  const note = 'A step appears when its first attempt has ended.';
   return ui.card(
     'Calls',
     cutNote(calls),
