@@ -236,12 +236,16 @@ func (q *queue) clean(_ *rand.Rand, s *harness.Server) {
 	if q.count("cleaning") > 0 { // Later there may be too little garbage.
 		return
 	}
-	q.must("await the cleaning", func() error {
+	// A broker that has too little at its start looks again a minute later.
+	err := harness.Eventually(time.Minute+patience, func() error {
 		if !strings.Contains(s.Logs(), "removed finished records from the staging log") {
 			return errors.New("the broker has not logged it")
 		}
 		return nil
 	})
+	if err != nil {
+		q.t.Fatalf("await the cleaning: %v", err)
+	}
 }
 
 func (q *queue) loseIndex(rng *rand.Rand, s *harness.Server) {
