@@ -31,12 +31,12 @@ const (
 	anyPartitioner = murmur2 | crc | fnv1a
 )
 
-// java has no state for a record with a key. Creating it seeds a generator, which is slow.
-var java = kgo.StickyKeyPartitioner(nil).ForTopic("")
+// likeJava has no state for a record with a key. Creating it seeds a generator, which is slow.
+var likeJava = kgo.StickyKeyPartitioner(nil).ForTopic("")
 
 // JavaPartition returns the partition that Java's producer gives a key, which must not be nil.
 func JavaPartition(key []byte, partitions int32) int32 {
-	return int32(java.Partition(&kgo.Record{Key: key}, int(partitions)))
+	return int32(likeJava.Partition(&kgo.Record{Key: key}, int(partitions)))
 }
 
 // matching returns the partitioners that put a key in the given partition.
