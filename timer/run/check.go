@@ -137,6 +137,9 @@ func (c *Commit) check() error {
 			EntriesMax)
 	case c.Suspend != nil && c.End != nil:
 		return errors.New("the commit both suspends and ends it")
+	case c.Failure != "" &&
+		(entries > 0 || c.Suspend != nil || c.End != nil || c.Progress != nil || c.CancelsChildren):
+		return errors.New("the commit has more than a failure; send that alone")
 	case c.Version < 0:
 		return errors.New("the version is negative")
 	case c.End != nil && (!c.End.State.HasEnded() || c.End.State == Terminated):

@@ -20,6 +20,13 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 		return Result{Outcome: Invalid, Detail: fmt.Sprintf("run %q: %v", d.ID, err)}
 	}
 	x.touch(d)
+	if c.Failure != "" { // It must not store a version, because the worker may lack the workflow.
+		d.Reason = fmt.Sprintf("%s%.*s", turnFailed, failureRunesMax, c.Failure)
+		return Result{Outcome: Done, Revision: d.Revision, IsCancelled: d.IsCancelled}
+	}
+	if strings.HasPrefix(d.Reason, turnFailed) {
+		d.Reason = ""
+	}
 	turn := d.Turn
 	d.Revision, d.Version, d.IsDelayed = x.Stamp, cmp.Or(d.Version, c.Version, 1), false
 	for i := range c.Values {
@@ -36,7 +43,7 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 		x.cancelChildren(d)
 	}
 	if c.End != nil {
-		x.end(d, c.End.State, c.End.Data)
+		x.end(d, c.End.State, x.resultOf(d, c.End))
 	} else if c.Suspend != nil {
 		x.suspend(d, c)
 	}
@@ -47,6 +54,17 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 	}
 	r.Revision, r.IsCancelled, r.EndsTurn = d.Revision, d.IsCancelled, d.Turn != turn
 	return r
+}
+
+const turnFailed = "the last turn has failed: "
+
+// resultOf gives a cancelled run the reason for that, unless it has a result of its own.
+func (x *decision) resultOf(d *draft, e *End) json.RawMessage {
+	if e.State != Cancelled || len(e.Data) > 0 {
+		return e.Data
+	}
+	cancellation, _ := x.find(d, Label{Kind: KindCancellation})
+	return cancellation.Data
 }
 
 // noteAttempt makes a step's latest failure the run's reason, until that step has its outcome.

@@ -565,3 +565,18 @@ func TestAStepsFailureIsTheReasonUntilItsOutcome(t *testing.T) {
 		equal(h, "the reason", h.head("a").Reason, row.want)
 	}
 }
+
+func TestAFailedTurnIsTheReasonUntilTheNextCommit(t *testing.T) {
+	h := newHome(t)
+	h.want(Done, Request{Op: OpStart, ID: "a", Name: "w"})
+	commit := func(o Outcome, c Commit) {
+		c.Revision = h.head("a").Revision
+		h.want(o, Request{Op: OpCommit, ID: "a", Commit: &c})
+	}
+	commit(Invalid, Commit{Failure: "bug", End: &End{State: Completed}})
+	commit(Done, Commit{Failure: "bug", Version: 7})
+	equal(h, "the reason", h.head("a").Reason, "the last turn has failed: bug")
+	equal(h, "the version", h.head("a").Version, 0)
+	commit(Done, Commit{Suspend: &Suspension{}})
+	equal(h, "the reason", h.head("a").Reason, "")
+}

@@ -63,6 +63,8 @@ type Commit struct {
 	// Either of these ends the turn.
 	Suspend *Suspension `json:"suspend,omitempty"`
 	End     *End        `json:"end,omitempty"`
+	// Failure says why the worker is about to fail the job. It must be all that the commit has.
+	Failure string `json:"failure,omitempty"`
 }
 
 // NewValue is the outcome of a call, the failure of a step's attempt, or the beginning of a wait.

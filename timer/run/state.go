@@ -84,7 +84,7 @@ type Head struct {
 	IsCancelled bool            `json:"cancelled,omitempty"`
 	IsDelayed   bool            `json:"delayed,omitempty"` // Due is the time of the start
 	Progress    json.RawMessage `json:"progress,omitempty"`
-	Reason      string          `json:"reason,omitempty"` // for a stall, or a step's retry
+	Reason      string          `json:"reason,omitempty"` // for a stall or a retry
 }
 
 // StateAt returns the state that users see.

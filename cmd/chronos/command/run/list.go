@@ -30,8 +30,9 @@ const listHelp = `List the runs of a workflow queue, one partition after another
   cancelled   ended after chronos run cancel
   terminated  ended by chronos run terminate
 
-DUE is the time at which a run needs a worker. REASON says why it has stalled, or why a step is
-being retried.`
+DUE is the time at which a run needs a worker. REASON says why it has stalled, or why a step or a
+turn is being retried. Within a partition, the order is that of the IDs, or with --state alone that
+of the due or expiry times.`
 
 // listDefault is the default of --count.
 const listDefault = 100
@@ -100,7 +101,9 @@ func (s *runCommand) list(
 	cmd *cobra.Command, queue string, query url.Values, cursor string, count int,
 ) error {
 	p := s.Printer(cmd)
-	rows := [][]string{{"ID", "WORKFLOW", "STATE", "STARTED", "DUE", "PROGRESS", "REASON"}}
+	rows := [][]string{
+		{"ID", "WORKFLOW", "VERSION", "PARENT", "STATE", "STARTED", "DUE", "PROGRESS", "REASON"},
+	}
 	next, err := s.eachRun(cmd.Context(), queue, query, cursor, count, func(r *httpapi.Run) error {
 		if p.JSON {
 			return p.Object(r)
@@ -124,14 +127,20 @@ func (s *runCommand) list(
 
 func listRow(r *httpapi.Run) []string {
 	row := []string{
-		output.NameCell(r.ID), "", string(r.State), timeText(r.StartedMs), timeText(r.DueMs),
+		output.NameCell(r.ID), "", "", "", string(r.State), timeText(r.StartedMs), timeText(r.DueMs),
 		dataCell(r.Progress), "",
 	}
 	if r.Workflow != "" {
 		row[1] = output.NameCell(r.Workflow)
 	}
+	if r.Version != 0 {
+		row[2] = strconv.Itoa(int(r.Version))
+	}
+	if r.Parent != "" {
+		row[3] = output.NameCell(r.Parent)
+	}
 	if r.Reason != "" {
-		row[6] = output.ReasonCell(r.Reason)
+		row[8] = output.ReasonCell(r.Reason)
 	}
 	return withDashes(row)
 }

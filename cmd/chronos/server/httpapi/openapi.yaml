@@ -4278,7 +4278,7 @@ components:
         due_ms: { type: integer, format: int64, description: "When an open run is next due; absent if it waits only for an input" }
         expires_ms: { type: integer, format: int64 }
         cancelled: { type: boolean, description: A cancellation has been requested }
-        reason: { type: string, description: "Why the run has stalled, or why a step is being retried" }
+        reason: { type: string, description: "Why the run has stalled, or why a step or a turn is being retried" }
         cancellation: { type: string, description: The reason given for the cancellation. Not in a list }
         progress: { description: The last progress that the workflow has reported }
         result: { description: Of a run that has ended. Not in a list }
@@ -4339,6 +4339,7 @@ components:
         revision: { type: string, description: "That of the job's run, or of the last commit" }
         inputs: { type: integer, format: int64, description: "That of the job's run" }
         version: { type: integer, format: int64, description: "That of the worker's workflow. The first commit stores it. The default is 1" }
+        failure: { type: string, description: "Why the worker is about to fail the job. The run shows it as its reason. Such a commit stores nothing else" }
         values:
           type: array
           items:

@@ -31,7 +31,7 @@ type Run struct {
 	DueMs        run.UnixMs `json:"due_ms,omitempty"`
 	ExpiresMs    run.UnixMs `json:"expires_ms,omitempty"`
 	IsCancelled  bool       `json:"cancelled,omitempty"`
-	Reason       string     `json:"reason,omitempty"` // for a stall, or a step's retry
+	Reason       string     `json:"reason,omitempty"` // for a stall or a retry
 
 	Progress json.RawMessage `json:"progress,omitempty"`
 	Result   json.RawMessage `json:"result,omitempty"` // not in a list

@@ -218,7 +218,12 @@ export class Turn {
     this.#isOver = true;
     await this.#flush(job.stopped || this.#fault ? undefined : this.#lastField());
     if (job.isSettled) return;
-    if (this.#fault) throw this.#fault.error;
+    if (this.#fault) {
+      const json = `"failure":${JSON.stringify(textOf(this.#fault.error))}`;
+      // Without this, the run would look healthy until it stalls.
+      if (!job.stopped) await this.#commit([], { json, entries: 0 }).catch(() => {});
+      throw this.#fault.error;
+    }
     job.stop('interrupted', 'the worker is closing');
   }
 
@@ -500,6 +505,7 @@ export class Turn {
       // The compensation must know of a signal that has come before the cancellation.
       const cancelledAt = this.#find('cancellation')?.sequence ?? Infinity;
       if (signal === undefined || signal > cancelledAt) this.#checkCancellation('wait', name);
+      if (signal === undefined) this.#checkRenamed(name, names);
       if (signal !== undefined) this.#signals.delete(signal);
       else if (after_ms === undefined) {
         // Without a deadline, nothing else would tell that the run has reached this call.
@@ -514,6 +520,24 @@ export class Turn {
     }
     const signal = outcome.signal === undefined ? undefined : this.#run.values[outcome.signal];
     return signal && { name: signal.name!, data: exact(`the data of wait "${name}"`, signal.data) };
+  }
+
+  /** Keeps a renamed wait from timing out on a signal that the run has already got. */
+  #checkRenamed(name: string, names: string[]): void {
+    const { values } = this.#run;
+    const isReached = ({ call, name }: Value) => this.#called.has(titleOf(call!, name));
+    const last = values.findLast(({ call }) => call);
+    if (!last || isReached(last)) return;
+    if (this.#find('deadline', 'wait', name) || this.#find('waiting', 'wait', name)) return;
+    for (const value of values) {
+      if (value.kind !== 'outcome' || value.call !== 'wait' || isReached(value)) continue;
+      const signal = values[(value.data as Outcome).signal ?? -1]?.name;
+      if (signal === undefined || !names.includes(signal)) continue;
+      const cause = `wait "${name}" is new, and wait "${value.name}" has consumed the signal "${signal}"`;
+      const advice = 'keep the old name for this run with run.version, and retry it';
+      this.#fault ??= { error: new FinalError(`${cause}; ${advice}`) };
+      throw this.#fault.error;
+    }
   }
 
   async #map(name: string, child: Workflow | string, items: Iterable<unknown>): Promise<unknown[]> {

@@ -117,7 +117,9 @@ export class ChildError extends Error {
   ) {
     const others = results.filter(({ state }) => state !== 'completed');
     const count = `${others.length} of ${results.length} children of "${call}" have not completed`;
-    super(`${count}; the first: ${others[0] && failureOf(others[0].state, others[0].data)}`);
+    const [first] = others;
+    const item = first && `item ${results.indexOf(first)}: ${failureOf(first.state, first.data)}`;
+    super(`${count}; ${item}`);
   }
 }
 
@@ -137,7 +139,7 @@ export class RunFailed extends ChronosError {
     readonly state: EndState,
     readonly reason: string,
   ) {
-    super(`run "${id}" has not completed: ${reason}`);
+    super(`run "${id}" has ended without a result: ${reason}`);
   }
 }
 

@@ -25,7 +25,7 @@ import {
   jsonOf,
 } from './record.js';
 import type { Transport } from './transport.js';
-import { Turn } from './turn.js';
+import { type ReceivedRun, Turn } from './turn.js';
 import { describeKept } from './value.js';
 import { now } from './waiting.js';
 import { type Worker, type WorkerOptions, drain, work } from './worker.js';
@@ -88,7 +88,7 @@ export interface RunStatus {
   progress?: unknown;
   /** What a completed run has returned. */
   result?: unknown;
-  /** Why the run has stalled or has ended without completing, or why a step is being retried. */
+  /** Why the run has stalled or has ended without completing, or why something is being retried. */
   failure?: string;
   /** The reason given to `cancel`, which may be empty. */
   cancellation?: string;
@@ -301,15 +301,17 @@ export class Workflows {
 
   async #play(job: Attempt): Promise<void> {
     if (job.isSettled) return; // The hook has called `run` again.
-    const { workflow: name, version = 0 } = job.received.run!;
-    const workflow = this.#workflows.get(name);
-    if (!workflow) {
-      throw new InvalidError(`this worker has no workflow ${name}; add it to the queue's list`);
-    }
-    if (workflow.version < version) {
-      const own = `this worker has version ${workflow.version}; deploy the newer code`;
-      throw new InvalidError(`the run needs version ${version} of ${name}, but ${own}`);
-    }
+    const workflow = this.#workflowOf(job.received.run!);
     await new Turn(job, workflow, this.#commits, (text) => this.#transport.log(text)).play();
+  }
+
+  /** Returns one that fails, if this worker cannot take the run. */
+  #workflowOf({ workflow: name, version = 0 }: ReceivedRun): Workflow {
+    const found = this.#workflows.get(name);
+    if (found && found.version >= version) return found;
+    const text = found
+      ? `the run needs version ${version} of ${name}, but this worker has version ${found.version}; deploy the newer code`
+      : `this worker has no workflow ${name}; add it to the queue's list`;
+    return { name, version, fn: () => Promise.reject(new InvalidError(text)) };
   }
 }

@@ -472,3 +472,34 @@ test('waits that share a request have their own results and timeouts', async (t)
   await queue.drain();
   assert.deepEqual(await results, [...ids, ids[0]]);
 });
+
+test('a renamed wait stalls a run that has its signal', async (t) => {
+  let name = 'payment';
+  const order = workflow('order', async (run) => {
+    const paid = await run.wait(name, 'paid', { timeout: '1h' });
+    await run.sleep('cool off', '1d');
+    return paid?.data;
+  });
+  const { chronos, queue } = await start(t, [order]);
+  const { id } = await queue.add(order, null);
+  await queue.signal(id, 'paid', 9);
+  await queue.drain();
+  name = 'renamed';
+  const later = await queue.add(order, null);
+  await chronos.advance('2d', { drain: queue });
+  while ((await queue.get(id))?.state === 'active');
+  assert.match(`${(await queue.get(id))?.failure}`, /"payment" has consumed the signal "paid"/);
+  assert.equal((await queue.get(later.id))?.state, 'completed');
+  name = 'payment';
+  await queue.retry(id);
+  await queue.drain();
+  assert.equal(await queue.result(id, { timeout: 0 }), 9);
+});
+
+test('a failed turn shows before the stall', async (t) => {
+  const { queue } = await start(t, [dunning], { backoff: '1h' });
+  const { id } = await queue.add('typo', null);
+  await assert.rejects(queue.drain(), /no workflow typo/);
+  const { state, failure } = (await queue.get(id))!;
+  assert.match(`${state}: ${failure}`, /^active: the last turn has failed.*no workflow typo/);
+});

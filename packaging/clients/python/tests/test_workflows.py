@@ -391,7 +391,7 @@ def order(run: Run) -> None:
     try:
         run.sleep("cool off", "1d")
         run.step("ship", lambda: ship(run.id))
-    except RunCancelled, StepError:
+    except RunCancelled, StepError, ChildError:
         run.step("refund", lambda: refund(-run.data))
         raise
     # end
@@ -694,3 +694,44 @@ def test_concurrent_calls_share_a_request(chronos: Server) -> None:
         proxy.shutdown()
     assert (added.duplicate, signalled, type(cancelled)) == (True, "done", NotFoundError)
     assert len(proxy.requests) == 1
+
+
+def test_a_renamed_wait_stalls_a_run_that_has_its_signal(chronos: Server) -> None:
+    names = ["payment"]
+
+    @workflow("order")
+    def order(run: Run) -> object:
+        paid = run.wait(names[0], "paid", timeout="1h")
+        run.sleep("cool off", "1d")
+        return paid and paid.data
+
+    flows = begin(chronos, order)
+    flows.signal("r", "paid", 9)
+    flows.drain()
+    names[0] = "renamed"
+    flows.add(order, id="new")
+    chronos.advance("2d", drain=flows)
+    until(lambda: status(flows).state == "stalled")
+    assert "wait 'payment' has consumed the signal 'paid'" in str(status(flows).failure)
+    assert status(flows, "new").state == "completed"
+    names[0] = "payment"
+    flows.retry("r")
+    flows.drain()
+    assert flows.result("r", timeout="0s") == 9
+
+
+def test_a_failed_turn_shows_before_the_stall(chronos: Server) -> None:
+    flows = chronos.client.workflows("flows", [dunning])
+    flows.declare(backoff="1h")
+    flows.add("typo", id="r")
+    with pytest.raises(InvalidError):
+        flows.drain()
+    assert status(flows).state == "active"
+    assert "lacks the workflow typo" in str(status(flows).failure)
+    fixed = chronos.client.workflows("flows", [workflow("typo")(lambda run: run.sleep("s", "9d"))])
+    chronos.advance("2h", drain=fixed)
+    assert (status(flows).state, status(flows).failure) == ("waiting", None)
+    flows.cancel("r", "withdrawn")
+    fixed.drain()
+    with pytest.raises(RunFailed, match="was cancelled: withdrawn"):
+        flows.result("r", timeout="0s")

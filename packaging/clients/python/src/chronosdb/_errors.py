@@ -70,9 +70,11 @@ class ChildError(Exception):
         self.name, self.results = name, results
 
     def __str__(self) -> str:
-        failed = [one for one in self.results if isinstance(one, RunFailed)]
+        failed = [
+            f"item {i}: {one}" for i, one in enumerate(self.results) if isinstance(one, RunFailed)
+        ]
         count = f"{len(failed)} of {len(self.results)} children of {self.name!r}"
-        return "; ".join([f"{count} have not completed", *map(str, failed[:1])])
+        return "; ".join([f"{count} have not completed", *failed[:1]])
 
 
 class RunCancelled(BaseException):

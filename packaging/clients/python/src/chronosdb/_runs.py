@@ -165,13 +165,13 @@ class BaseWorkflows:
         handler = self._play_async if is_async else self._play
         return Handle(self._client, self.name, self.name, handler, concurrency, has_runs=True)
 
-    def _play(self, job: Job) -> Any:
-        found = workflow_for(job, self._workflows)
+    def _play(self, job: Job, *, is_async: bool = False) -> Any:
+        found = workflow_for(job, self._workflows, is_async)
         turn = Turn(job, found.version, self._client._states.get().committer(self.name))
         return play_async(found, turn) if found.is_async else play(found, turn)
 
     async def _play_async(self, job: Job) -> None:
-        await self._play(job)
+        await self._play(job, is_async=True)
 
     def _worker(self, options: WorkerOptions) -> tuple[Handle, Json]:
         _records.check_names(options, WorkerOptions, InvalidError)
@@ -264,7 +264,10 @@ class Workflows(BaseWorkflows):
         idempotency_key: str | None = None,
         tx: Transaction | None = None,
     ) -> RunOutcome:
-        """Stores a signal for the run's `wait`, even before the run has started."""
+        """Stores a signal for the run's `wait`, even before the run has started.
+
+        It returns "ended" if the run has ended, and so does not get the signal.
+        """
         return self._send(_signal(id, name, data, idempotency_key), tx)
 
     def cancel(self, id: str, reason: str = "", *, tx: Transaction | None = None) -> RunOutcome:

@@ -197,11 +197,30 @@ class Turn:
         if found is not None:
             del self._signals[found]
             return self._store("wait", name, {"signal": found})
+        self._check_renamed(name, names)
         if ms is None and not self._stored["waiting", "wait", name]:
             # Without a deadline, nothing else would tell that the run has reached this call.
             self._failures.append({"kind": "waiting", "call": "wait", "name": name})
         yield from self._suspend() if ms is None else self._await_deadline("wait", name, 0, ms)
         return self._store("wait", name, {})
+
+    def _check_renamed(self, name: str, names: list[str]) -> None:
+        """Keeps a renamed wait from timing out on a signal that the run has already got."""
+        values = self._run["values"]
+        last = next((one for one in reversed(values) if "call" in one), None)
+        if not last or (last["call"], last["name"]) in self._called:
+            return
+        if self._stored["deadline", "wait", name] or self._stored["waiting", "wait", name]:
+            return
+        for one in values:
+            is_outcome = (one["kind"], one.get("call")) == ("outcome", "wait")
+            if not is_outcome or ("wait", one["name"]) in self._called:
+                continue
+            if "signal" in one["data"] and (got := values[one["data"]["signal"]]["name"]) in names:
+                cause = f"wait {name!r} is new, and wait {one['name']!r} has consumed the signal"
+                advice = "keep the old name for this run with run.version, and retry it"
+                self._abandon(FinalError(f"{cause} {got!r}; {advice}"))
+                raise _TurnOver
 
     @_strict
     def map(self, name: str, workflow: str, items: Iterable[object]) -> Steps[list[Any]]:
@@ -268,6 +287,10 @@ class Turn:
                 self._values = deque(one for one in self._values if one["data"] is not _INTERRUPTED)
         yield from self._commit(last)
         if not self._job._is_settled and (cause := self._verdict or error):
+            is_failure = isinstance(cause, Exception) and not isinstance(cause, Defer)
+            if is_failure and not self._job.stop_reason:
+                # Without this, the run would look healthy until it stalls.
+                yield from self._commit({"failure": _text_of(cause)})
             raise cause
 
     def check_job(self) -> None:

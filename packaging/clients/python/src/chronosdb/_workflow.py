@@ -196,12 +196,22 @@ async def play_async(workflow: Workflow, turn: Turn) -> None:
     await run._drive(turn.finish(result, error))
 
 
-def workflow_for(job: Job, workflows: dict[str, Workflow]) -> Workflow:
+def workflow_for(job: Job, workflows: dict[str, Workflow], is_async: bool) -> Workflow:
+    """Returns one that fails, if this worker cannot take the run."""
     run = job._fields["run"]
     name, version = run["workflow"], run.get("version", 0)
     if not (found := workflows.get(name)):
-        raise InvalidError(f"this worker lacks the workflow {name}; pass it to workflows()")
-    if found.version < version:
+        text = f"this worker lacks the workflow {name}; pass it to workflows()"
+    elif found.version < version:
         has = f"this worker has version {found.version}"
-        raise InvalidError(f"the run needs version {version} of {name}, and {has}; deploy that")
-    return found
+        text = f"the run needs version {version} of {name}, and {has}; deploy that"
+    else:
+        return found
+
+    def refuse(_: object) -> None:
+        raise InvalidError(text)
+
+    async def refuse_async(run: object) -> None:
+        refuse(run)
+
+    return Workflow(name, version, refuse_async if is_async else refuse)

@@ -170,7 +170,7 @@ export async function runPage({ params: [topic = '', id = ''], query }) {
           ui.notice(
             run.state === 'stalled' ? 'bad' : 'warn',
             'stall',
-            run.state === 'stalled' ? 'The run has stalled: ' : 'A step will be retried: ',
+            run.state === 'stalled' ? 'The run has stalled: ' : 'Retrying, because ',
             userText(run.reason, dataCharactersMax),
           ),
         run.values_cut && ui.notice('warn', 'cut', cut),
