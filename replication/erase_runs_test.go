@@ -48,7 +48,7 @@ func (n *node) changeRuns(requests ...run.Request) {
 
 func (n *node) survey() (expired []run.Request) {
 	n.noError(whileStepping(n.RunUntilIdle, func() error {
-		found, err := n.part().Runs().Survey(n.t.Context(), 0)
+		found, err := n.part().Runs().Survey(n.t.Context(), 0, 0)
 		expired = found.Expired
 		return err
 	}))
