@@ -2,7 +2,7 @@ package replication
 
 import (
 	"context"
-	"crypto/rand"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"runtime"
@@ -59,7 +59,7 @@ func (n *node) survey() (expired []run.Request) {
 func (n *node) storeRun(id string) (texts []string) {
 	n.t.Helper()
 	data := func(padding int) json.RawMessage {
-		texts = append(texts, rand.Text())
+		texts = append(texts, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, id, len(texts))))[:26])
 		return fmt.Appendf(nil, `"%s%s"`, texts[len(texts)-1], strings.Repeat(".", padding))
 	}
 	n.changeRuns(run.Request{Op: run.OpStart, ID: id, Name: "w", Data: data(0)},
