@@ -1967,7 +1967,7 @@ paths:
     post:
       operationId: receiveJobs
       tags: [workers]
-      x-permission: Read on the group and on the topic of each job
+      x-permission: Read on the group and on the topic of each job, and for runs also Write on the topic
       summary: Wait for jobs, and lock them
       description: >-
         The jobs come from the topics in which the group has state and which the caller may read. The
@@ -4343,7 +4343,7 @@ components:
         values:
           type: array
           items:
-            title: NewRunValue
+            title: CommittedValue
             type: object
             additionalProperties: false
             required: [kind, call, name]

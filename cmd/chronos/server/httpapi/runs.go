@@ -274,8 +274,10 @@ func (c *call) isWorkflowQueue() bool { return c.Runs != nil && c.Runs.IsWorkflo
 // caller that may read the topic learns what it is.
 func (c *call) checkWorkerKind(wantsRuns, completes bool) error {
 	switch holdsRuns := c.isWorkflowQueue(); {
-	case holdsRuns == wantsRuns && !(holdsRuns && completes):
+	case !holdsRuns && !wantsRuns:
 		return nil
+	case holdsRuns && wantsRuns && !completes:
+		return onCommits(c) // A worker that cannot commit would run steps in vain, and use up attempts.
 	case !c.worker().MayRead(c.group()):
 		return c.caller.Deny("not authorized: the request needs Read on the group and on its topic")
 	case holdsRuns && wantsRuns:
