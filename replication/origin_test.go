@@ -14,6 +14,8 @@ type emptyRemote struct{ partition.RemotePartitions }
 
 func (emptyRemote) ForgetDirectory() {}
 
+func (emptyRemote) ResetDirectories(context.Context) error { return nil }
+
 func (emptyRemote) Exists() bool { return true }
 
 func (emptyRemote) Lookup(context.Context, *recordid.Lookup) ([]*recordid.LookupResult, error) {

@@ -102,6 +102,12 @@ func (k *keeper) recall(p *partition.Partition) error {
 	if err := p.CheckPartitionCount(len(topic.Partitions)); err != nil {
 		return err
 	}
+	// Each operation after the ends of the trails must reach this partition.
+	ctx, cancel := context.WithTimeout(k.tasks.Context(), recallTimeout)
+	defer cancel()
+	if err := p.ResetDirectories(ctx); err != nil {
+		return err
+	}
 	r := recaller{
 		log: l, clock: k.n.o.Replicas.Clock(), index: p.Index(), trails: KeysOf(topic), to: wanted.To,
 	}
@@ -166,11 +172,6 @@ type trailCursor struct {
 // job would otherwise get a row from its own record.
 func (r *recaller) readTrails(ctx context.Context, from batch.Offset) error {
 	r.ids, r.jobs, r.next = idfilter.New(int64(r.to-from)*recallSparseness), 0, from
-	// The first pass resets all directories, so that each operation after the second one's ends
-	// reaches this partition.
-	if _, err := r.openTrails(ctx); err != nil {
-		return err
-	}
 	cursors, err := r.openTrails(ctx)
 	if err != nil {
 		return err

@@ -54,8 +54,8 @@ var (
 	}
 )
 
-// stepsBeforePages counts both passes of questions for the trails' ends, and that for the first page.
-const stepsBeforePages = 5
+// stepsBeforePages counts the questions for the trails' ends, and that for the first page.
+const stepsBeforePages = 3
 
 func idsOf(all ...string) (ids [][]byte) {
 	for _, id := range all {

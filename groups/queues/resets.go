@@ -35,6 +35,8 @@ type leaderEnd struct {
 }
 
 func (n *Node) handleEnds(ctx context.Context, _ string, q *[]announcedStart) ([]leaderEnd, error) {
+	ctx, cancel := context.WithTimeout(ctx, epochTimeout)
+	defer cancel()
 	ends, confirmations := make([]leaderEnd, len(*q)), map[int]dispatch.Confirmation{}
 	for i, start := range *q {
 		ends[i].Epoch = batch.NoLeaderEpoch
@@ -46,7 +48,12 @@ func (n *Node) handleEnds(ctx context.Context, _ string, q *[]announcedStart) ([
 		if err != nil {
 			continue
 		}
-		l.Claimed(start.From) // From here on, each cancellation that can meet a job stores a cutoff.
+		// Each cancellation after the baseline must store its own cutoff. One that a recall finds has
+		// the position of a mark, so it would count as earlier.
+		l.Claimed(start.From)
+		if l.HasForgotten(max(start.From, l.Start())) && p.ResetDirectories(ctx) != nil {
+			continue
+		}
 		end := leaderEnd{share.EpochEnd{Epoch: l.LeaderEpoch(), End: l.End(false)}, p.Baseline()}
 		if l.Check() != nil {
 			continue
@@ -60,8 +67,6 @@ func (n *Node) handleEnds(ctx context.Context, _ string, q *[]announcedStart) ([
 			confirmations[i] = c
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, epochTimeout)
-	defer cancel()
 	for i, c := range confirmations {
 		select {
 		case <-c.Done():

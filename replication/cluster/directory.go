@@ -25,7 +25,7 @@ const directoryFrom = 6
 // for which all of their owners knew the holders.
 func (b *Broker) ForceDirectories(hits *atomic.Int64) { b.directoryHits.Store(hits) }
 
-// usesDirectories need not have the same result on all brokers; see resetDirectories.
+// usesDirectories need not have the same result on all brokers; see ResetDirectories.
 func (r *remote) usesDirectories() bool {
 	isLarge := min(len(r.b.View().Brokers), 1+len(r.others)) >= directoryFrom
 	return (isLarge || r.b.directoryHits.Load() != nil) &&
@@ -50,10 +50,9 @@ func (b *Broker) forgetDirectories() {
 	}
 }
 
-// resetDirectories precedes a lookup that registers nothing. That resets the directories too, but
-// too late: another batch could register after this one has asked its Raft group, and before it
-// has reached the owner. No directory is complete again until this Raft group lists its IDs.
-func (r *remote) resetDirectories(ctx context.Context) error {
+// ResetDirectories implements partition.RemotePartitions. No directory is complete again until this
+// Raft group lists its IDs.
+func (r *remote) ResetDirectories(ctx context.Context) error {
 	isListing := r.isListing.Load()
 	listings := r.listings.Load()
 	if !isListing && r.revoked.Load() > listings {

@@ -207,7 +207,9 @@ func (r *remote) Lookup(ctx context.Context, l *recordid.Lookup) ([]*recordid.Lo
 	if r.usesDirectories() {
 		return r.lookUpInDirectories(ctx, l)
 	}
-	if err := r.resetDirectories(ctx); err != nil {
+	// The lookup resets the directories too, but too late: another batch could register after this
+	// one has asked its Raft group, and before it has reached the owner.
+	if err := r.ResetDirectories(ctx); err != nil {
 		return nil, err
 	}
 	return r.askAll(ctx, l)

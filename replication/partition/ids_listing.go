@@ -32,10 +32,13 @@ func (n *Siblings) Remote() RemotePartitions {
 	return nil
 }
 
-func (n *Siblings) forgetDirectory() {
-	if remote := n.Remote(); remote != nil {
-		remote.ForgetDirectory()
+// ResetDirectories follows the lowering of the floor to forgotten jobs, which the topic's
+// directories may lack. Each operation that begins afterwards stores their cutoffs itself.
+func (p *Partition) ResetDirectories(ctx context.Context) error {
+	if !p.siblings().hasRemote() {
+		return nil
 	}
+	return p.siblings().Remote().ResetDirectories(ctx)
 }
 
 // Listing lists the IDs of the local partitions within one leadership.

@@ -29,6 +29,9 @@ type RemotePartitions interface {
 	// ForgetDirectory resets the directory of the local Raft group, as after a change of its leader.
 	// It does not block.
 	ForgetDirectory()
+	// ResetDirectories returns when no directory of the topic has an earlier listing of the local
+	// Raft group.
+	ResetDirectories(ctx context.Context) error
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
 	ApplyRemote(ctx context.Context, commands map[int32][]staging.Command) error
 	// Adopt calls Partition.Adopt on a partition.

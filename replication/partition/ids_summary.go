@@ -59,9 +59,12 @@ func (n *Siblings) unlock(keys []recordid.Key) {
 
 // forgetIDs is called when a partition's leadership begins or ends. n may be nil.
 func (n *Siblings) forgetIDs() {
-	if n != nil {
-		n.summary.Store(nil)
-		n.forgetDirectory()
+	if n == nil {
+		return
+	}
+	n.summary.Store(nil)
+	if remote := n.Remote(); remote != nil {
+		remote.ForgetDirectory()
 	}
 }
 

@@ -173,11 +173,9 @@ func (p *Partition) WantRecall(from batch.Offset) {
 	p.node.Queues.Recalls.Add(p)
 }
 
-// TrailEnd returns a committed staging offset after every batch whose lookup has begun. It resets
-// the local directory, which lacks the jobs that are being recalled. The caller must then confirm
-// the leadership.
+// TrailEnd returns a committed staging offset after every batch whose lookup has begun. The caller
+// must then confirm the leadership.
 func (p *Partition) TrailEnd(ctx context.Context) (batch.Offset, error) {
-	p.siblings().forgetDirectory()
 	for haveLeft := p.trail.endRound(); !haveLeft(); {
 		if !task.Sleep(p.node.Clock, lookupPoll, ctx.Done()) {
 			return 0, ctx.Err()
