@@ -4,6 +4,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { type Batcher, ENTRIES_MAX, type Part, countFitting } from './batcher.js';
 import { InvalidError, UnavailableError, checkNames } from './errors.js';
 import { type Attempt, Defer, FinalError, RetryError, reasonOf } from './job.js';
+import { isOwnLine, runAsOwnLine } from './ownline.js';
 import { type Duration, PLAIN_DURATION, checkSize, durationMs, jsonOf } from './record.js';
 import { describeKept } from './value.js';
 import { nextTurn } from './waiting.js';
@@ -62,7 +63,8 @@ const PROGRESS_BYTES_MAX = 1024;
 const ERROR_CHARACTERS_MAX = 4096;
 /** Leaves room for the run's result in a request of 4 MiB. */
 const COMMIT_BYTES_MAX = 2 << 20;
-const STEP_OPTIONS = ['attempts', 'backoff', 'backoffFactor', 'backoffMax', 'backoffJitter'];
+const RETRY_OPTIONS = ['attempts', 'backoff', 'backoffFactor', 'backoffMax', 'backoffJitter'];
+const CANCELLED_END = '{"state":"cancelled"}';
 
 /** The turn in whose step the caller is. */
 const stepOwner = new AsyncLocalStorage<Turn>();
@@ -99,13 +101,23 @@ function textOf(thrown: unknown): string {
   return text.slice(0, ERROR_CHARACTERS_MAX).toWellFormed();
 }
 
+function unmarked(title: string): FinalError {
+  return new FinalError(
+    `${title} seems to compensate, but the workflow's own function has not called it; ` +
+      'move it there or make it a step with { compensates: true }, and retry the run',
+  );
+}
+
 function valueOf(kind: string, call: Call, name: string, data: string, index = 0): Unsent {
   const label = JSON.stringify({ kind, call, name, index }).slice(0, -1);
   return { field: 'values', json: `${label},"data":${data}}`, entries: 1 };
 }
 
 function rulesOf(options: StepOptions, defaults: Retry) {
-  checkNames(options, STEP_OPTIONS, InvalidError);
+  checkNames(options, [...RETRY_OPTIONS, 'compensates'], InvalidError);
+  if (typeof (options.compensates ?? false) !== 'boolean') {
+    throw new InvalidError(`compensates is ${options.compensates}; give true or false`);
+  }
   const { attempts = defaults.attempts, backoffFactor = defaults.backoff_factor } = options;
   const { backoffJitter = defaults.backoff_jitter } = options;
   if (!(Number.isInteger(attempts) && attempts >= 1 && backoffFactor >= 1 && backoffJitter >= 0)) {
@@ -168,6 +180,9 @@ export class Turn {
   #storedProgress?: string;
   #isCancelled: boolean;
   #hasRaisedCancellation = false;
+  /** The titles of the calls that were refused after the first `RunCancelled`, by their errors. */
+  readonly #refused = new Map<RunCancelled, string>();
+  #hasMarkedStep = false;
   #cancelsChildren = false;
   /** After a call has thrown, the workflow may have left that call's siblings behind. */
   #hasThrown = false;
@@ -207,7 +222,7 @@ export class Turn {
         continue;
       }
       const isHalted = job.stopped || job.isSettled || this.#fault;
-      const isDone = this.#end || (this.#timers && this.#ready.length === 0);
+      const isDone = this.#hasEnded() || (this.#timers && this.#ready.length === 0);
       const isUnwanted = job.isWorkerClosing && this.#ready.length > 0;
       if (this.#running.size === 0 && (isHalted || isDone || isUnwanted)) break;
       if (this.#hasNews()) await this.#flush();
@@ -227,8 +242,14 @@ export class Turn {
     job.stop('interrupted', 'the worker is closing');
   }
 
+  /** `Promise.all` rejects with its first branch, while the others may still have to compensate. */
+  #hasEnded(): boolean {
+    if (this.#end !== CANCELLED_END) return this.#end !== undefined;
+    return this.#ready.length === 0 && !this.#timers;
+  }
+
   #lastField(): Part | undefined {
-    if (this.#end) return { json: `"end":${this.#end}`, entries: 0 };
+    if (this.#hasEnded()) return { json: `"end":${this.#end}`, entries: 0 };
     if (!this.#timers || this.#ready.length > 0) return undefined;
     this.#unsent.push(...this.#failures);
     // A timer that is left out comes again in the next turn.
@@ -251,7 +272,7 @@ export class Turn {
       },
       version: version || this.#workflow.version,
       step: (name, fn, options = {}) =>
-        this.#call('step', name, () => this.#step(name, fn, options)),
+        this.#call('step', name, () => this.#step(name, fn, options), options?.compensates),
       sleep: (name, duration) => this.#call('sleep', name, () => this.#sleep(name, duration)),
       wait: (name, signals, options = {}) =>
         this.#call('wait', name, () => this.#wait(name, signals, options)),
@@ -264,7 +285,7 @@ export class Turn {
       },
     };
     try {
-      const result = await this.#workflow.fn(run as Run<never>);
+      const result = await runAsOwnLine(() => this.#workflow.fn(run as Run<never>));
       const [open] = this.#open;
       if (open && !this.#hasThrown) throw new InvalidError(`the workflow has not awaited ${open}`);
       if (this.#position && this.#mustCancel()) {
@@ -281,7 +302,10 @@ export class Turn {
         const advice = 'guard the change with run.version and retry the run, or terminate it';
         this.#fault ??= { error: new FinalError(`${cause} ${risk}; ${advice}`) };
       } else if (error instanceof RunCancelled) {
-        this.#end = '{"state":"cancelled"}';
+        // A limiter passes the first error on, unless compensation delays it. A catch replaces it.
+        const skipped = !this.#hasMarkedStep && this.#refused.get(error);
+        if (skipped) this.#fault ??= { error: unmarked(skipped) };
+        else this.#end = CANCELLED_END;
       } else if ([StepError, ChildError, FinalError].some((Kind) => error instanceof Kind)) {
         this.#end = JSON.stringify({ state: 'failed', data: { error: textOf(error) } });
       } else {
@@ -291,7 +315,12 @@ export class Turn {
     this.#wake();
   }
 
-  #call<R>(call: Call, name: string, body: () => Promise<unknown>): Promise<R> {
+  #call<R>(
+    call: Call,
+    name: string,
+    body: () => Promise<unknown>,
+    compensates = false,
+  ): Promise<R> {
     const title = titleOf(call, name);
     const isNested = stepOwner.getStore() === this;
     const promise = (async () => {
@@ -299,7 +328,11 @@ export class Turn {
       try {
         if (isNested) throw new InvalidError(`${title} is inside a step; calls do not nest`);
         checkName(`the name of a ${call}`, name);
-        this.#enter(call, title);
+        this.#hasMarkedStep ||= compensates;
+        const isLate = this.#hasRaisedCancellation && !this.#outcome(call, name);
+        const isRefused = isLate && !compensates && !isOwnLine();
+        this.#enter(call, title, isRefused);
+        if (isRefused) return await this.#refuse(title);
         if (call !== 'step' && this.#outcome(call, name)?.cancelled) this.#raise(call, name);
         return await body();
       } catch (error) {
@@ -319,20 +352,20 @@ export class Turn {
     return promise as Promise<R>;
   }
 
-  #enter(call: Call, title: string): void {
+  #enter(call: Call, title: string, isRefused: boolean): void {
     if (this.#called.has(title)) {
       throw new InvalidError(`${title} is repeated; give each call a name of its own`);
     }
     const [other] = this.#open;
     const isBesideSteps = other?.startsWith('step') && (call === 'step' || this.#hasThrown);
-    if (other && !isBesideSteps) {
+    if (other && !isBesideSteps && !isRefused) {
       throw new InvalidError(
         `${title} began before ${other} had ended, and only steps may run concurrently; ` +
           'await one after the other, or make them children of one map',
       );
     }
     this.#called.add(title);
-    this.#open.add(title);
+    if (!isRefused) this.#open.add(title);
     this.#raisedAt = undefined;
     if (title === this.#position) this.#position = undefined;
   }
@@ -383,6 +416,14 @@ export class Turn {
     throw new RunCancelled();
   }
 
+  /** Stores nothing: each replay refuses the call again, until its code is corrected. */
+  async #refuse(title: string): Promise<never> {
+    await this.#whenReady();
+    const error = new RunCancelled();
+    this.#refused.set(error, title);
+    throw error;
+  }
+
   /** Resolves when the replay has gone as far as it can, and all earlier outcomes are committed. */
   #whenReady(): Promise<void> {
     return new Promise((begin) => (this.#ready.push(begin), this.#wake()));
@@ -418,7 +459,8 @@ export class Turn {
   async #try(name: string, fn: (step: Step) => unknown, options: StepOptions): Promise<Outcome> {
     const job = this.#job;
     const { attempts, backoffMs } = rulesOf(options, job.received.retry!);
-    if (this.#mustCancel()) return this.#cancel('step', name);
+    const isExempt = options.compensates || this.#hasRaisedCancellation;
+    if (this.#isCancelled && !isExempt) return this.#cancel('step', name);
     let [index, attempt] = [0, 1];
     for (let failure; (failure = this.#find('failure', 'step', name, index + 1)); index++) {
       if (!(failure.data as { deferred?: boolean }).deferred) attempt++;
@@ -427,7 +469,8 @@ export class Turn {
       return this.#suspend({ call: 'step', name, index, after_ms: backoffMs(attempt - 1) });
     }
     await this.#whenReady();
-    if (this.#mustCancel()) return this.#cancel('step', name); // A commit has reported it.
+    // A commit may have reported it meanwhile.
+    if (this.#isCancelled && !isExempt) return this.#cancel('step', name);
     const running = stepOwner.run(this, async () => fn(new StepAttempt(attempt, job)));
     this.#running.add(running);
     const [ended] = await Promise.allSettled([running]);

@@ -2,8 +2,10 @@
 import { ChronosError, InvalidError, checkNames } from './errors.js';
 import type { Duration } from './record.js';
 
-/** The defaults are the queue's settings. */
+/** The defaults of the retries are the queue's settings. */
 export interface StepOptions {
+  /** Lets the step run in a cancelled run, also in a parallel branch or behind a limiter. */
+  compensates?: boolean | undefined;
   attempts?: number | undefined;
   backoff?: Duration | undefined;
   backoffFactor?: number | undefined;
@@ -123,7 +125,10 @@ export class ChildError extends Error {
   }
 }
 
-/** A call throws this when its run is cancelled. Later calls work, so steps can compensate. */
+/**
+ * A call throws this when its run is cancelled. Later calls of the workflow's own function work, so
+ * they can compensate. In a branch or behind a limiter, only steps with `compensates` do.
+ */
 export class RunCancelled extends Error {
   override name = 'RunCancelled';
   constructor() {

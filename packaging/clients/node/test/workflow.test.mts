@@ -146,6 +146,110 @@ test('a cancellation joins the children, and then steps compensate', async (t) =
   }
 });
 
+type Limit = (task: () => Promise<unknown>) => Promise<unknown>;
+
+const limiters: Record<string, (slots: number) => Limit> = {
+  'a semaphore': (slots) => {
+    const waiting: (() => void)[] = [];
+    return async (task) => {
+      if (slots-- <= 0) await new Promise<void>((resolve) => waiting.push(resolve));
+      try {
+        return await task();
+      } finally {
+        slots++;
+        waiting.shift()?.();
+      }
+    };
+  },
+  // Calls the next task from within the handler of the last one's exception.
+  'a queue': (slots) => {
+    const waiting: (() => void)[] = [];
+    return (task) =>
+      new Promise((resolve) => {
+        async function begin() {
+          const result = task();
+          resolve(result);
+          await result.catch(() => {});
+          slots++;
+          waiting.shift()?.();
+        }
+        if (slots-- > 0) void begin();
+        else waiting.push(begin);
+      });
+  },
+};
+const shipments = Array.from({ length: 100 }, (_, i) => i);
+
+for (const [kind, limiter] of Object.entries(limiters)) {
+  test(`a cancellation stops the steps that ${kind} holds back`, async (t) => {
+    const log: string[] = [];
+    type Plan = { slots: number; join: 'all' | 'allSettled' };
+    const order = workflow('order', async (run: Run<Plan>) => {
+      const limit = limiter(run.data.slots);
+      const act = (name: string, compensates = false) =>
+        run.step(name, () => log.push(name), { compensates });
+      async function ship(i: number) {
+        log.push(`ship ${i}`);
+        await queue.cancel(run.id);
+      }
+      async function undo() {
+        await act('refund');
+        await run.sleep('replay', '1m');
+        await act('tell');
+      }
+      try {
+        const all = shipments.map((i) => limit(() => run.step(`ship ${i}`, () => ship(i))));
+        if (run.data.join === 'allSettled') await Promise.allSettled(all);
+        await Promise.all(all);
+      } finally {
+        await undo();
+        await Promise.all(['a', 'b'].map((name) => limit(() => act(name, true))));
+      }
+    });
+    const { chronos, queue } = await start(t, [order]);
+    for (const slots of [1, 5]) {
+      for (const join of ['all', 'allSettled'] as const) {
+        const { id } = await queue.add(order, { slots, join });
+        await chronos.advance('2m', { drain: queue });
+        const shipped = shipments.slice(0, slots).map((i) => `ship ${i}`);
+        assert.deepEqual(log.splice(0), [...shipped, 'refund', 'tell', 'a', 'b']);
+        assert.equal((await queue.get(id))?.state, 'cancelled');
+      }
+    }
+  });
+
+  test(`each branch behind ${kind} compensates, or stalls the run without its mark`, async (t) => {
+    const log: string[] = [];
+    let compensates = false;
+    const order = workflow('order', async (run) => {
+      const limit = limiter(2);
+      function unpack(name: string, attempt: number) {
+        assert.ok(name !== 'd' || attempt > 1);
+        log.push(name);
+      }
+      async function leg(name: string) {
+        try {
+          await run.step(`ship ${name}`, () => log.push('ship'));
+        } catch (error) {
+          await run.step(`unpack ${name}`, ({ attempt }) => unpack(name, attempt), { compensates });
+          throw error;
+        }
+      }
+      await run.step('book', () => queue.cancel(run.id));
+      await Promise.all([...'abcd'].map((name) => limit(() => leg(name))));
+    });
+    const { chronos, queue } = await start(t, [order], { backoff: '1m' });
+    const { id } = await queue.add(order, null);
+    await queue.drain();
+    while ((await queue.get(id))?.state === 'active');
+    assert.match(`${(await queue.get(id))?.failure}`, /"unpack a" seems.*compensates: true/);
+    compensates = true;
+    await queue.retry(id);
+    await chronos.advance('2m', { drain: queue });
+    assert.deepEqual([(await queue.get(id))?.state, log], ['cancelled', [...'abcd']]);
+  });
+}
+
 test('a bug stalls a run, and a retry keeps its steps and its version', async (t) => {
   let steps = 0;
   const buggy = workflow('flow', async (run) => {
@@ -210,6 +314,7 @@ test('bad input is refused, and misuse fails visibly', async (t) => {
     'do not nest': (run) => run.step('a', () => run.sleep('b', 1)),
     'children of one map': (run) => Promise.all([run.step('a', () => 1), run.sleep('b', 1)]),
     'give a duration': (run) => run.sleep('a', 'soon').catch(() => {}),
+    'true or false': (run) => run.step('a', () => 1, { compensates: 'no' as never }),
     'a duration from 0': (run) => run.sleep('a', -1),
     'timeout: "1h"': (run) => run.wait('paid', '1h'),
     'has not awaited': (run) => void run.step('a', () => 1),

@@ -5,7 +5,8 @@ import json
 import threading
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -328,6 +329,7 @@ def test_bad_input(chronos: Server) -> None:
         "is repeated": lambda run: [run.step("a", int), run.step("a", int)],
         "with a unit": lambda run: run.sleep("a", "5"),
         "give 1 to 255 bytes": lambda run: run.step("", int),
+        "True or False": lambda run: run.step("a", int, compensates=1),  # type: ignore[arg-type]
         "give a number from 1": lambda run: run.step("a", int, attempts=0),
         "write wait.'paid', 'paid', timeout='1h'": lambda run: run.wait("paid", "1h"),
         "outside a step": lambda run: run.attempt,
@@ -510,6 +512,123 @@ def test_a_cancellation_reaches_waiting_branches(chronos: Server, pauses: bool) 
     flows = begin(chronos, limited)
     chronos.advance("1s", drain=flows)
     assert (status(flows).state, calls) == ("cancelled", ["unpack", "refund"])
+
+
+@pytest.mark.parametrize("join", ["gather", "group", "dispatch"])
+def test_only_the_tasks_of_a_handler_compensate(chronos: Server, join: str) -> None:
+    @workflow("limited")
+    async def limited(run: AsyncRun) -> None:
+        slots = asyncio.Semaphore(2)
+
+        async def act(name: str) -> None:
+            async with slots:
+                await asyncio.gather(run.step(name, partial(calls.append, name)))
+
+        async def dispatch(name: str) -> asyncio.Task[None]:
+            await slots.acquire()
+            task = asyncio.create_task(run.step(name, partial(calls.append, name)))
+            task.add_done_callback(lambda _: slots.release())
+            return task
+
+        async def act_all(names: list[str]) -> None:
+            if join == "gather":
+                await asyncio.gather(*map(act, names))
+            elif join == "dispatch" and len(names) > 3:
+                await asyncio.gather(*[await dispatch(name) for name in names])
+            else:
+                async with asyncio.TaskGroup() as group:
+                    for name in names:
+                        group.create_task(act(name))
+
+        await run.step("book", lambda: flows.cancel("r"))
+        try:
+            await act_all([f"ship {n}" for n in range(20)])
+        finally:
+            await act_all(["a", "b", "c"])
+            await run.sleep("replay", "0s")
+
+    flows = begin(chronos, limited, notify)  # With a plain function, a thread begins each turn.
+    chronos.advance("1s", drain=flows)
+    assert (status(flows).state, sorted(calls)) == ("cancelled", ["a", "b", "c"])
+
+
+@pytest.mark.parametrize("threads", [1, 5])
+def test_a_cancellation_stops_what_a_pool_holds_back(chronos: Server, threads: int) -> None:
+    have_begun = threading.Barrier(threads)
+
+    def send(n: int) -> None:
+        calls.append(f"ship {n}")
+        have_begun.wait(WAIT)
+        flows.cancel("r")
+
+    @workflow("limited")
+    def limited(run: Run) -> None:
+        def act(name: str, compensates: bool = False) -> None:
+            run.step(name, partial(calls.append, name), compensates=compensates)
+
+        def leg(n: int) -> None:
+            try:
+                run.step(f"ship {n}", partial(send, n))
+            except RunCancelled:
+                if n == 50:
+                    act("unpack")
+                raise
+
+        with ThreadPoolExecutor(threads) as pool:
+            legs = [pool.submit(leg, n) for n in range(100)]
+            try:
+                for done in as_completed(legs):
+                    done.result()
+            except RunCancelled:
+                act("refund")
+                pool.submit(act, "tell", compensates=True).result()
+                raise
+
+    flows = begin(chronos, limited)
+    flows.drain()
+    wanted = ["refund", *(f"ship {n}" for n in range(threads)), "tell", "unpack"]
+    assert (status(flows).state, sorted(calls)) == ("cancelled", wanted)
+
+
+def test_unmarked_compensation_in_a_pool_stalls_the_run(chronos: Server) -> None:
+    @workflow("order")
+    def order(run: Run) -> None:
+        try:
+            run.sleep("cool off", "1d")
+        finally:
+            with ThreadPoolExecutor() as pool:
+                pool.submit(run.step, "refund", lambda: refund(9), compensates=is_marked).result()
+
+    is_marked, flows = False, begin(chronos, order)
+    flows.drain()
+    flows.cancel("r")
+    flows.drain()
+    until(lambda: status(flows).state == "stalled")
+    assert "step 'refund' seems to compensate" in str(status(flows).failure)
+    is_marked = True
+    flows.retry("r")
+    flows.drain()
+    assert (status(flows).state, calls) == ("cancelled", [9])
+
+
+@pytest.mark.parametrize(("has_caught", "want"), [(True, ["next"]), (False, [])])
+def test_a_function_goes_on_only_if_it_has_caught_the_cancellation(
+    chronos: Server, has_caught: bool, want: list[str]
+) -> None:
+    @workflow("order")
+    def order(run: Run) -> None:
+        run.step("book", lambda: flows.cancel("r"))
+        with ThreadPoolExecutor() as pool:
+            pool.submit(run.step, "ship", int)
+        if has_caught:
+            with suppress(RunCancelled):
+                run.sleep("cool off", "1d")
+        run.step("next", partial(calls.append, "next"))
+        run.sleep("replay", "0s")
+
+    flows = begin(chronos, order)
+    chronos.advance("1s", drain=flows)
+    assert (status(flows).state, calls) == ("completed" if has_caught else "cancelled", want)
 
 
 def test_a_step_that_its_task_group_has_cancelled_stays_ended(chronos: Server) -> None:

@@ -78,4 +78,4 @@ class ChildError(Exception):
 
 
 class RunCancelled(BaseException):
-    """The run is cancelled. It passes `except Exception`, and later calls can compensate."""
+    """The run is cancelled. It passes `except Exception`, and its handler can compensate."""

@@ -8,7 +8,6 @@ import asyncio
 import inspect
 import math
 import random
-import sys
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
@@ -19,6 +18,7 @@ from dataclasses import dataclass
 from functools import partial, wraps
 from typing import Any, Concatenate, NoReturn, TypedDict
 
+from ._cancellation import Cancellation, follows_cancellation
 from ._commits import Committer, take
 from ._errors import ChildError, InvalidError, RunCancelled, RunFailed, StepError
 from ._handlers import shorten
@@ -44,8 +44,10 @@ _CANCELLED_END = {"end": {"state": "cancelled"}}
 
 
 class StepOptions(TypedDict, total=False):
-    """The retries of a step. They mean the same as in `declare`, which sets their defaults."""
+    """The options of a step. Those of its retries mean the same as in `declare`, their default."""
 
+    compensates: bool
+    """Lets the step run in a cancelled run, also in a thread that does not handle that itself."""
     attempts: int
     backoff: Duration
     backoff_factor: float
@@ -99,7 +101,6 @@ class Turn:
             elif (kind, call) == ("outcome", "wait"):
                 self._signals.pop(value["data"].get("signal"), None)
         self.data: Any = self._stored["data", "", ""][0]["data"]
-        self.task: asyncio.Task[Any] | None = None  # of an async workflow
 
         self._lock = threading.RLock()
         self._called: set[tuple[str, str]] = set()
@@ -108,8 +109,8 @@ class Turn:
         self._position = _position_of(run["values"])  # until the replay reaches it
         self._raised_at: tuple[str, str] | None = None  # the cancellation, until a call follows
         self._revision, self._is_cancelled = run["revision"], run.get("cancelled", False)
-        self._has_raised_cancellation = self._cancels_children = False
-        self._branches: set[asyncio.Task[Any]] = set()  # They have yet to get the cancellation.
+        self.cancellation, self._cancels_children = Cancellation(), False
+        self._refused: dict[BaseException, tuple[str, str]] = {}  # after the first RunCancelled
         self._progress = self._sent_progress = run.get("progress")
         self._values: deque[Json] = deque()  # not yet sent
         self._failures: list[Json] = []  # They wait for the commit that has their timers.
@@ -126,11 +127,11 @@ class Turn:
         rules = self._job._step_rules | _rules_of(options)
         if not callable(function):
             raise InvalidError(f"step {name!r} needs a function, as in lambda: send(mail)")
-        with self._calling("step", name) as stored:
+        is_exempt = self.cancellation.is_handled() or bool(options.get("compensates"))
+        with self._calling("step", name, is_exempt) as outcome:
             try:
-                outcome = (
-                    (yield from self._attempt(name, function, rules)) if stored is None else stored
-                )
+                if outcome is None:
+                    outcome = yield from self._attempt(name, function, rules, is_exempt)
             except asyncio.CancelledError:
                 self._interrupt(name)
                 raise
@@ -149,7 +150,7 @@ class Turn:
         if not (self._is_over or self._job.stop_reason):
             self._failures = [one for one in self._failures if one["name"] != name]
             self._timers = [one for one in self._timers if one["name"] != name]
-            if self._has_raised_cancellation:  # In a replay, a StepError could preempt it.
+            if self.cancellation.is_raised:  # In a replay, a StepError could preempt it.
                 self._cancel("step", name)
             else:
                 self._store("step", name, _INTERRUPTED)
@@ -280,6 +281,8 @@ class Turn:
                 error = unfit
             if last == _CANCELLED_END and self._position and self._raised_at:
                 last, error = None, _uncompensated(self._position, self._raised_at)
+            elif last == _CANCELLED_END and error and (skipped := self._skipped_by(error)):
+                last, error = None, _unmarked(*skipped)
         if last:
             self._values += self._failures
         else:  # A bug or a shutdown has cancelled those steps, so the next attempt runs them.
@@ -293,20 +296,27 @@ class Turn:
                 yield from self._commit({"failure": _text_of(cause)})
             raise cause
 
+    def _skipped_by(self, error: BaseException) -> tuple[str, str] | None:
+        """Returns a refused call whose exception has come out of a handler of the cancellation."""
+        if not follows_cancellation(error.__context__):
+            return None
+        return self._refused.get(error)
+
     def check_job(self) -> None:
         self._job.check()
 
     @contextmanager
-    def _calling(self, call: str, name: str) -> Iterator[Json | None]:
+    def _calling(self, call: str, name: str, is_exempt: bool = False) -> Iterator[Json | None]:
         """Yields the call's stored outcome."""
         self._check_turn()
         checked_name(f"a {call}", name)
         if _stepping.get()[0] is self:
             raise InvalidError(f"{call} {name!r} is inside a step; calls do not nest")
+        outcome = self._stored["outcome", call, name].get(0, {}).get("data")
+        is_late = self.cancellation.is_raised and not (is_exempt or self.cancellation.is_handled())
         with self._lock:
-            self._enter(call, name)
+            self._enter(call, name, is_refused=is_late and outcome is None)
         try:
-            outcome = self._stored["outcome", call, name].get(0, {}).get("data")
             if outcome == _CANCELLED and call != "step":
                 self._raise_cancellation(call, name)
             yield outcome
@@ -317,20 +327,25 @@ class Turn:
             with self._lock:
                 del self._open[call, name]
 
-    def _enter(self, call: str, name: str) -> None:
+    def _enter(self, call: str, name: str, is_refused: bool) -> None:
         if (call, name) in self._called:
             raise InvalidError(f"{call} {name!r} is repeated; give each call a name of its own")
         other = next(iter(self._open), None)
         is_beside_steps = other and other[0] == "step" and (call == "step" or self._has_raised)
-        if other and not is_beside_steps and not self._is_in_old_branch():
+        if other and not is_beside_steps and not is_refused:
             raise InvalidError(
                 f"{call} {name!r} began before {other[0]} {other[1]!r} had ended, and only steps "
                 "may run concurrently; await one after the other, or make them children of one map"
             )
         self._called.add((call, name))
-        self._open[call, name] = self._raised_at = None
+        self._raised_at = None
         if self._position == (call, name):
             self._position = None
+        if is_refused:  # Nothing is stored, so that corrected code can still make the call.
+            self.cancellation.note_raised()
+            self._refused[error := RunCancelled()] = call, name
+            raise error
+        self._open[call, name] = None
 
     def _check_turn(self) -> None:
         self._job.check()
@@ -338,16 +353,7 @@ class Turn:
             raise _TurnOver
 
     def _must_cancel(self) -> bool:
-        return self._is_in_old_branch() if self._has_raised_cancellation else self._is_cancelled
-
-    def _is_in_old_branch(self) -> bool:
-        """Tells whether the task is older than the cancellation, and does not know of it yet."""
-        if not self._branches or (task := asyncio.current_task()) not in self._branches:
-            return False
-        handled = _leaves(error) if (error := sys.exception()) else []
-        if any(isinstance(one, RunCancelled | asyncio.CancelledError) for one in handled):
-            self._branches -= {task}
-        return task in self._branches
+        return self._is_cancelled and not self.cancellation.is_raised
 
     def _check_cancellation(self, call: str, name: str) -> None:
         if self._must_cancel():
@@ -359,11 +365,8 @@ class Turn:
         return _CANCELLED if self._position else self._store(call, name, _CANCELLED)
 
     def _raise_cancellation(self, call: str, name: str) -> NoReturn:
-        if self.task:
-            if not self._has_raised_cancellation:
-                self._branches = asyncio.all_tasks()
-            self._branches -= {self.task, asyncio.current_task()}
-        self._has_raised_cancellation, self._raised_at = True, (call, name)
+        self.cancellation.note_raised()
+        self._has_raised, self._raised_at = True, (call, name)
         raise RunCancelled
 
     def _store(self, call: str, name: str, outcome: Json) -> Json:
@@ -373,8 +376,10 @@ class Turn:
         copy: Json = decode(encode(outcome))
         return copy
 
-    def _attempt(self, name: str, function: Callable[[], object], rules: Json) -> Steps[Json]:
-        if self._must_cancel():
+    def _attempt(
+        self, name: str, function: Callable[[], object], rules: Json, is_exempt: bool
+    ) -> Steps[Json]:
+        if self._is_cancelled and not is_exempt:
             return self._cancel("step", name)
         failures = self._stored["failure", "step", name]
         index = max(failures, default=0)
@@ -388,7 +393,7 @@ class Turn:
             if self._job._is_worker_stopping():
                 self._abandon(Defer("0s"))
             self._check_turn()
-            if self._must_cancel():
+            if self._is_cancelled and not is_exempt:
                 return self._cancel("step", name)
             outcome, wait_ms = yield from self._call(name, function, rules, used + 1)
             if wait_ms is None:
@@ -564,6 +569,13 @@ def _uncompensated(position: tuple[str, str], raised_at: tuple[str, str]) -> Fin
     )
 
 
+def _unmarked(call: str, name: str) -> FinalError:
+    return FinalError(
+        f"{call} {name!r} seems to compensate, but its thread or task does not handle the "
+        "cancellation; make it a step with compensates=True, and retry the run"
+    )
+
+
 def _text_of(error: BaseException) -> str:
     return shorten(f"{type(error).__name__}: {error}".removesuffix(": "))
 
@@ -575,7 +587,10 @@ def _rules_of(options: StepOptions) -> Json:
         least = 0 if name == "backoff_jitter" else 1
         if value is None:
             continue
-        if name in ("backoff", "backoff_max"):
+        if name == "compensates":
+            if not isinstance(value, bool):
+                raise InvalidError(f"compensates is {value!r}; give True or False")
+        elif name in ("backoff", "backoff_max"):
             rules[f"{name}_ms"] = milliseconds_of(name, value)
         elif isinstance(value, int | float) and least <= value < math.inf:
             rules[name] = value

@@ -178,6 +178,7 @@ def _drive[T](steps: Steps[T]) -> T:
 
 def play(workflow: Workflow, turn: Turn) -> None:
     result, error = None, None
+    turn.cancellation.note_owner()
     try:
         result = workflow.function(Run(turn))
     except BaseException as raised:
@@ -187,7 +188,7 @@ def play(workflow: Workflow, turn: Turn) -> None:
 
 async def play_async(workflow: Workflow, turn: Turn) -> None:
     run, result, error = AsyncRun(turn), None, None
-    turn.task = asyncio.current_task()
+    turn.cancellation.note_owner()
     try:
         running: Any = workflow.function(run)
         result = await running
