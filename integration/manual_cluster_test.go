@@ -3,6 +3,7 @@ package integration
 import (
 	"os"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -36,6 +37,12 @@ restarts=$!
 until [ -e started ]; do sleep 0.1; done
 `
 
+const retriedJob = `chronos queue create mails
+chronos schedule put --topic mails --id invoice-7 --value 'please pay' --in 1s
+chronos queue work mails --count 1 -- sh -c 'echo the mail server is busy; exit 1'
+chronos queue work mails --count 1 -- cat
+`
+
 func TestReadmeDuringRollingRestarts(t *testing.T) {
 	t.Parallel()
 	requireManualPrograms(t)
@@ -43,9 +50,13 @@ func TestReadmeDuringRollingRestarts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	checkDemo(t, runManual(t, slices.Concat(
+	out := runManual(t, slices.Concat(
 		[]manualStep{{command: rollingRestarts}},
 		manualSteps(string(page)),
-		[]manualStep{{command: "touch finished\nwait $restarts\ncat restarts.log\n"}},
-	)))
+		[]manualStep{{command: retriedJob}, {command: "touch finished\nwait $restarts\ncat restarts.log\n"}},
+	))
+	checkDemo(t, out)
+	if _, retry, _ := strings.Cut(out, "the mail server is busy"); !strings.Contains(retry, "please pay") {
+		t.Errorf("the job did not fail and run again:\n%s", out)
+	}
 }

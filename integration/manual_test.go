@@ -189,13 +189,10 @@ func runCommands(t *testing.T, server *harness.Server, commands string) {
 	runShell(t, t.TempDir(), "set -e\nexport CHRONOS_BOOTSTRAP="+server.Addr()+"\n"+commands)
 }
 
-// checkDemo checks the output of the README's examples: a record is read ten seconds after it was
-// sent, and a job that has failed runs again.
+// checkDemo checks the output of the README's commands: a record is read ten seconds after it was
+// sent. The Python library's test_readme.py runs the other examples.
 func checkDemo(t *testing.T, out string) {
 	t.Helper()
-	if _, retry, _ := strings.Cut(out, "the mail server is busy"); !strings.Contains(retry, "please pay") {
-		t.Errorf("the job did not fail and run again:\n%s", out)
-	}
 	found := demoLine.FindStringSubmatch(out)
 	if found == nil {
 		t.Fatalf("the demo printed no %q:\n%s", demoLine, out)
