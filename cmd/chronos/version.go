@@ -14,7 +14,7 @@ import (
 
 // version is the version of ChronosDB. packaging/build reads this line, and a test requires the
 // Helm chart to agree with it.
-const version = "0.6.0"
+const version = "0.7.0"
 
 // pseudoVersion matches the time and the commit in the module version of an untagged commit.
 var pseudoVersion = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})$`)

@@ -1469,7 +1469,7 @@ paths:
               schema: { $ref: "#/components/schemas/Overview" }
               example:
                 now_ms: 1795543200000
-                version: chronos 0.6.0, go1.27.0 linux/amd64
+                version: chronos 0.7.0, go1.27.0 linux/amd64
                 pending: 12
                 topics_with_pending: 1
                 topics: [{ topic: orders, pending: 12, next_due_ms: 1795543260000, paused: false }]
