@@ -34,8 +34,8 @@ The command dials each advertised address. Another cluster there is a problem. S
 --bootstrap is on another machine; otherwise that is a note.
 
 It prints one line per problem, most severe first, and then a note for each paused topic, drained
-broker, running operation, recent recovery, outdated backup job, and feature level that can be
-raised. A note is no problem.
+broker, running operation, recent recovery, and feature level that can be raised. A note is no
+problem.
 
 Exit codes: 0 if there are no problems, 1 if there are problems or the server is unreachable, 2 if
 the command line is invalid.`

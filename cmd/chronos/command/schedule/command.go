@@ -25,7 +25,7 @@ and now also accept a selection: --topic, narrowed by --partition, --key, --id, 
 then ask, or require --yes if there is no terminal. --dry-run only shows it. These operations are
 safe to repeat, because they skip records that are no longer pending.
 
-cancel with --id also reaches a delivered job that is unfinished in a share group.
+cancel with --id or --id-prefix also reaches the jobs that are unfinished or dead in a share group.
 
 Exit codes: 0 on success or if there was nothing to do, 1 if the server rejects the request or is
 unreachable, 2 if the command line is invalid.`

@@ -24,7 +24,8 @@ it rejects. The record's value is --value, or standard input if that flag is not
 With --jitter, the server picks a time in the window that starts at the due time. The command prints
 that window, and chronos schedule list shows the time that was picked.
 
-A record with --id replaces the topic's pending record with the same schedule ID.
+A record with --id replaces the topic's pending record with the same schedule ID. Unless it recurs,
+it also replaces the jobs with that ID that wait or are dead, except in a unique queue.
 
 The command prints the partition, and on standard error the due time by the server's clock. For a
 recurring record that was pending, it has the next run. It warns if the server drops the record as a
