@@ -34,13 +34,17 @@ func (n *node) stageInTxn(index int32, seq batch.Sequence, pairs ...string) prog
 	return r
 }
 
-// commitIn writes the markers of producer 5, and does not wait.
+// commitIn writes the markers of producer 5, and does not wait. Like a coordinator, it repeats a marker whose release
+// has run out of time, which is real time even here.
 func (n *node) commitIn(indexes ...int) {
 	n.t.Helper()
+	const markersMax = 30
 	for _, i := range indexes {
-		if _, err := n.at(int32(i)).EndTransaction(producers.TxnMarker{ProducerID: 5, Commit: true}); err != nil {
-			n.t.Fatal(err)
+		err := partition.ErrReleasing
+		for sent := 0; sent < markersMax && errors.Is(err, partition.ErrReleasing); sent++ {
+			_, err = n.at(int32(i)).EndTransaction(producers.TxnMarker{ProducerID: 5, Commit: true})
 		}
+		n.noError(err)
 	}
 }
 
