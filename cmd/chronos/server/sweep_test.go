@@ -118,11 +118,20 @@ func (w *sweep) try(s *site, a accident, original *vfs.Crash) {
 	isComplete := w.runWithout(s, a)
 	// If the server has missed nothing, a file or a replica that it has rebuilt stays.
 	isRebuilt := isComplete && !a.isInStore() && (w.servers > 1 || exists(s.disk, a.path) && !isDir(s.disk, a.path))
-	if !isRebuilt {
+	// The segment itself has an extent that lies within a block of later appends. The server then needs no map, and
+	// may free the file that the old one refers to.
+	isObsolete := isComplete && path.Ext(a.path) == ".extents" && hasFreedSharedFile(s, original)
+	if !isRebuilt && !isObsolete {
 		s.undo(a, original)
 	}
 	s.start()
 	w.checkEverything(s)
+}
+
+func hasFreedSharedFile(s *site, original *vfs.Crash) bool {
+	return slices.ContainsFunc(s.walk(original, sweptDir), func(name string) bool {
+		return path.Ext(name) == ".shared" && !exists(s.disk, name)
+	})
 }
 
 // checkEverything expects the running servers to have all that was acknowledged.
