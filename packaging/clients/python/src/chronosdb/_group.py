@@ -31,6 +31,8 @@ from ._values import encode
 _IDLE_WAIT = 20
 _BUSY_WAIT = 1  # of a poll with completions, whose results come only when it ends
 _POLL_MARGIN = 5
+# Threads end one by one. A poll for the first would leave the others to a request of their own.
+_GATHER = 0.0005
 _AT_EXIT = 2.0  # for the last request of a process
 _STUCK_AFTER = 10.0  # past the time limit
 _DECLINED = {"in": "5s"}  # the deferral of a job that this worker must not start
@@ -127,6 +129,7 @@ class Group:
     def poll_until_stopped(self) -> None:
         backoff = self._http.backoff()
         while self._await(lambda: self._taken < self._size):
+            self._await(lambda: not self._taken, _GATHER)
             try:
                 self._poll(backoff)
                 backoff = self._http.backoff()
