@@ -109,6 +109,11 @@ func (c *command) run(cmd *cobra.Command) error {
 		s.creation.SetReset(c.resets)
 	}
 	c.http = c.Client()
+	c.producer, err = c.broker.NewClient("chronos-apply")
+	if err != nil {
+		return err
+	}
+	defer c.producer.Close()
 	k := checker{server: &c.server, file: f, adopts: c.adopts, plan: plan{errors: invalid}}
 	err = k.check(ctx, c.prunes)
 	p := &k.plan

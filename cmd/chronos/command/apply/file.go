@@ -86,12 +86,13 @@ func (s *resource) problemOf(message string) problem {
 type reader struct {
 	file
 	problems
-	nameLine int
+	nameLine    int
+	recordLines map[jobID]int // of the first record with each ID
 }
 
 // read parses and checks a file, as far as that is possible without a server.
 func read(data []byte) (*file, problems) {
-	r := new(reader)
+	r := &reader{recordLines: map[jobID]int{}}
 	roots, mistake := yamlfile.Parse(data)
 	if mistake != nil {
 		r.add(mistake.Line, "%s", mistake.Message)

@@ -83,10 +83,10 @@ func (r *reader) record(item *yaml.Node) {
 	} else {
 		r.checkOptions(one)
 	}
-	isSame := func(other *declared) bool { return other.jobID == one.jobID }
-	if i := slices.IndexFunc(r.records, isSame); i >= 0 && one.id != "" {
-		r.add(one.lineOf("id"), "line %d already declares the ID %q in this topic", r.records[i].line,
-			one.id)
+	if line, isKnown := r.recordLines[one.jobID]; !isKnown {
+		r.recordLines[one.jobID] = one.line
+	} else if one.id != "" {
+		r.add(one.lineOf("id"), "line %d already declares the ID %q in this topic", line, one.id)
 	}
 	one.isBroken = len(r.problems) > before
 	r.records = append(r.records, one)

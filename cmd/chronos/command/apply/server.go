@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
@@ -44,6 +45,8 @@ type server struct {
 	clock  clock.Clock
 	broker remote.Broker
 	http   *remote.HTTPClient
+	// producer sends all records, because a connection and its login cost more than one of them.
+	producer *kgo.Client
 }
 
 func (s *server) connect() (service.Cluster, error) { return s.broker.Connect("chronos-apply") }
@@ -283,7 +286,7 @@ func (s *server) declare(
 ) (isUnchanged bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, remote.ProduceTimeout)
 	defer cancel()
-	accepted, err := remote.Produce(ctx, s.broker, remote.Message{
+	accepted, err := remote.Produce(ctx, s.broker, s.producer, remote.Message{
 		Topic: one.topic, Partition: partition, Record: one.fields, Created: s.now(),
 	})
 	return accepted.Unchanged, err

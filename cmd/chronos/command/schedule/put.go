@@ -54,7 +54,12 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			name := record.NameOf(m.Record.Headers)
 			job, _ := s.Client().Recurring(ctx, m.Topic, name) // After an error, the record seems new.
 			m.Created = s.Printer(cmd).Now
-			resp, err := remote.Produce(ctx, p.broker, m)
+			client, err := p.broker.NewClient("chronos-schedule-put")
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			resp, err := remote.Produce(ctx, p.broker, client, m)
 			if err != nil {
 				return err
 			}

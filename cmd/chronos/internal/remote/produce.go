@@ -42,14 +42,10 @@ type Accepted struct {
 	Scheduling `json:"-"`
 }
 
-// Produce sends one record. It builds the request itself, because kgo's producer drops the server's
-// error message for a rejected record. It obtains a producer ID, so that retries are idempotent.
-func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
-	client, err := broker.NewClient("chronos-schedule-put")
-	if err != nil {
-		return Accepted{}, err
-	}
-	defer client.Close()
+// Produce sends one record with a client of the broker. It builds the request itself, because kgo's
+// producer drops the server's error message for a rejected record. It obtains a producer ID, so
+// that retries are idempotent.
+func Produce(ctx context.Context, broker Broker, client *kgo.Client, m Message) (Accepted, error) {
 	p := producer{
 		client: client, message: m, waitUntil: clock.Real().Now().Add(failoverMax),
 		warning: MisspelledQueue(ctx, client, m.Topic),
