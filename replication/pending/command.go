@@ -34,6 +34,8 @@ type Command struct {
 	Partition int32          `json:"Partition"`
 	Position  entry.Position `json:"Position"`
 	Due       timer.UnixMs   `json:"Due"` // for Move; a time in the past means now
+	// Listed is the due time that a list has shown, or 0. It only finds the record faster.
+	Listed timer.UnixMs `json:"Listed,omitempty"`
 }
 
 // Result reports whether a command has taken effect.
@@ -76,7 +78,7 @@ func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 		return setPaused(ctx, n, o)
 	}
 	for range executeTriesMax {
-		part, e, err := find(n, o.Topic, o.Partition, o.Position)
+		part, e, err := find(n, o)
 		if errors.Is(err, ErrNotPending) || err == nil && e.Position != o.Position && o.Op != Cancel {
 			return Result{Reason: reasonNotPending}, nil
 		}

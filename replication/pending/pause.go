@@ -20,7 +20,7 @@ const (
 // setPaused executes PauseRecord or ResumeRecord. The position may be that of an earlier run.
 func setPaused(ctx context.Context, n Node, o Command) (Result, error) {
 	for range executeTriesMax {
-		part, e, err := find(n, o.Topic, o.Partition, o.Position)
+		part, e, err := find(n, o)
 		var r Record
 		if err == nil {
 			r, _, err = read(part, e)

@@ -134,7 +134,7 @@ func Get(
 	if err != nil {
 		return Record{}, err
 	}
-	part, e, err := find(n, topic, index, p)
+	part, e, err := find(n, Command{Topic: topic, Partition: index, Position: p})
 	if errors.Is(err, ErrNotPending) && len(lagging) > 0 {
 		err = lagError(parts[0])
 	}
@@ -183,10 +183,9 @@ func checkHome(ctx context.Context, part *partition.Partition, r *Record) error 
 		"retry the request with its ID", ErrUnavailable, r.ID, *r.home)
 }
 
-// find returns the partition and the index entry of one pending record.
-func find(
-	n Node, topic string, index int32, p entry.Position,
-) (*partition.Partition, entry.Entry, error) {
+// find returns the partition and the index entry of a command's record.
+func find(n Node, o Command) (*partition.Partition, entry.Entry, error) {
+	topic, index, p := o.Topic, o.Partition, o.Position
 	parts, err := partitionsIn(n, topic, max(index, 0))
 	if err != nil {
 		return nil, entry.Entry{}, err
@@ -194,7 +193,7 @@ func find(
 	if len(parts) == 0 {
 		return nil, entry.Entry{}, notPending(topic, index, p)
 	}
-	e, ok, err := parts[0].Schedule().FindPending(p)
+	e, ok, err := parts[0].Schedule().FindPending(p, o.Listed)
 	switch {
 	case err != nil:
 		return nil, entry.Entry{}, parts[0].ScheduleError(err)

@@ -285,5 +285,6 @@ func (m *bulkCommand) execute(ctx context.Context, r *pending.Record) (pending.R
 	}
 	return m.call.Schedules.Execute(ctx, pending.Command{
 		Op: m.op, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
+		Listed: r.Due,
 	})
 }
