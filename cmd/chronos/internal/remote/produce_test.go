@@ -36,9 +36,19 @@ func refusingBroker(t *testing.T, brokers int, code *kerr.Error) Broker {
 	return Broker{Addr: cluster.ListenAddrs()[0], credentials: new(credentials)}
 }
 
+func produceOne(t *testing.T, broker Broker) error {
+	client, err := broker.NewClient("test")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	_, err = Produce(t.Context(), broker, client, Message{Topic: "jobs"})
+	return err
+}
+
 func TestProduceWaitsForAnElection(t *testing.T) {
 	for _, code := range []*kerr.Error{kerr.NotEnoughReplicas, kerr.NotLeaderForPartition} {
-		if _, err := Produce(t.Context(), refusingBroker(t, 3, code), Message{Topic: "jobs"}); err != nil {
+		if err := produceOne(t, refusingBroker(t, 3, code)); err != nil {
 			t.Errorf("after %s: %v", code.Message, err)
 		}
 	}
@@ -46,8 +56,7 @@ func TestProduceWaitsForAnElection(t *testing.T) {
 
 func TestProduceFailsAtOnceIfNoElectionHelps(t *testing.T) {
 	for brokers, code := range map[int]*kerr.Error{1: kerr.NotEnoughReplicas, 3: kerr.InvalidRecord} {
-		_, err := Produce(t.Context(), refusingBroker(t, brokers, code), Message{Topic: "jobs"})
-		wantError(t, err, "the server's reason", code.Message)
+		wantError(t, produceOne(t, refusingBroker(t, brokers, code)), "the server's reason", code.Message)
 	}
 }
 
