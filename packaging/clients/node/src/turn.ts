@@ -103,8 +103,8 @@ function textOf(thrown: unknown): string {
 
 function unmarked(title: string): FinalError {
   return new FinalError(
-    `${title} seems to compensate, but the workflow's own function has not called it; ` +
-      'move it there or make it a step with { compensates: true }, and retry the run',
+    `${title} follows the cancellation in a branch or behind a limiter; make it a step with ` +
+      '{ compensates: true } if it must run, or false if it must not, and retry the run',
   );
 }
 
@@ -180,9 +180,6 @@ export class Turn {
   #storedProgress?: string;
   #isCancelled: boolean;
   #hasRaisedCancellation = false;
-  /** The titles of the calls that were refused after the first `RunCancelled`, by their errors. */
-  readonly #refused = new Map<RunCancelled, string>();
-  #hasMarkedStep = false;
   #cancelsChildren = false;
   /** After a call has thrown, the workflow may have left that call's siblings behind. */
   #hasThrown = false;
@@ -302,10 +299,7 @@ export class Turn {
         const advice = 'guard the change with run.version and retry the run, or terminate it';
         this.#fault ??= { error: new FinalError(`${cause} ${risk}; ${advice}`) };
       } else if (error instanceof RunCancelled) {
-        // A limiter passes the first error on, unless compensation delays it. A catch replaces it.
-        const skipped = !this.#hasMarkedStep && this.#refused.get(error);
-        if (skipped) this.#fault ??= { error: unmarked(skipped) };
-        else this.#end = CANCELLED_END;
+        this.#end = CANCELLED_END;
       } else if ([StepError, ChildError, FinalError].some((Kind) => error instanceof Kind)) {
         this.#end = JSON.stringify({ state: 'failed', data: { error: textOf(error) } });
       } else {
@@ -319,7 +313,7 @@ export class Turn {
     call: Call,
     name: string,
     body: () => Promise<unknown>,
-    compensates = false,
+    compensates?: boolean,
   ): Promise<R> {
     const title = titleOf(call, name);
     const isNested = stepOwner.getStore() === this;
@@ -328,11 +322,18 @@ export class Turn {
       try {
         if (isNested) throw new InvalidError(`${title} is inside a step; calls do not nest`);
         checkName(`the name of a ${call}`, name);
-        this.#hasMarkedStep ||= compensates;
         const isLate = this.#hasRaisedCancellation && !this.#outcome(call, name);
-        const isRefused = isLate && !compensates && !isOwnLine();
+        if (isLate && compensates === undefined && !isOwnLine()) {
+          this.#fault ??= { error: unmarked(title) };
+          this.#wake();
+          return await never();
+        }
+        const isRefused = isLate && compensates === false;
         this.#enter(call, title, isRefused);
-        if (isRefused) return await this.#refuse(title);
+        if (isRefused) {
+          await this.#whenReady();
+          throw new RunCancelled(); // Nothing is stored, so that corrected code can still run it.
+        }
         if (call !== 'step' && this.#outcome(call, name)?.cancelled) this.#raise(call, name);
         return await body();
       } catch (error) {
@@ -414,14 +415,6 @@ export class Turn {
     this.#hasRaisedCancellation = true;
     this.#raisedAt = titleOf(call, name);
     throw new RunCancelled();
-  }
-
-  /** Stores nothing: each replay refuses the call again, until its code is corrected. */
-  async #refuse(title: string): Promise<never> {
-    await this.#whenReady();
-    const error = new RunCancelled();
-    this.#refused.set(error, title);
-    throw error;
   }
 
   /** Resolves when the replay has gone as far as it can, and all earlier outcomes are committed. */

@@ -4,7 +4,7 @@ import type { Duration } from './record.js';
 
 /** The defaults of the retries are the queue's settings. */
 export interface StepOptions {
-  /** Lets the step run in a cancelled run, also in a parallel branch or behind a limiter. */
+  /** Whether the step runs in a cancelled run. One in a branch or behind a limiter must say. */
   compensates?: boolean | undefined;
   attempts?: number | undefined;
   backoff?: Duration | undefined;
@@ -127,7 +127,7 @@ export class ChildError extends Error {
 
 /**
  * A call throws this when its run is cancelled. Later calls of the workflow's own function work, so
- * they can compensate. In a branch or behind a limiter, only steps with `compensates` do.
+ * they can compensate. In a branch or behind a limiter, a step needs the option `compensates`.
  */
 export class RunCancelled extends Error {
   override name = 'RunCancelled';

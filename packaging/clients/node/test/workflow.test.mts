@@ -186,7 +186,7 @@ for (const [kind, limiter] of Object.entries(limiters)) {
     type Plan = { slots: number; join: 'all' | 'allSettled' };
     const order = workflow('order', async (run: Run<Plan>) => {
       const limit = limiter(run.data.slots);
-      const act = (name: string, compensates = false) =>
+      const act = (name: string, compensates?: boolean) =>
         run.step(name, () => log.push(name), { compensates });
       async function ship(i: number) {
         log.push(`ship ${i}`);
@@ -198,7 +198,9 @@ for (const [kind, limiter] of Object.entries(limiters)) {
         await act('tell');
       }
       try {
-        const all = shipments.map((i) => limit(() => run.step(`ship ${i}`, () => ship(i))));
+        const all = shipments.map((i) =>
+          limit(() => run.step(`ship ${i}`, () => ship(i), { compensates: false })),
+        );
         if (run.data.join === 'allSettled') await Promise.allSettled(all);
         await Promise.all(all);
       } finally {
@@ -220,7 +222,7 @@ for (const [kind, limiter] of Object.entries(limiters)) {
 
   test(`each branch behind ${kind} compensates, or stalls the run without its mark`, async (t) => {
     const log: string[] = [];
-    let compensates = false;
+    let [compensates, ships]: (boolean | undefined)[] = [];
     const order = workflow('order', async (run) => {
       const limit = limiter(2);
       function unpack(name: string, attempt: number) {
@@ -229,7 +231,7 @@ for (const [kind, limiter] of Object.entries(limiters)) {
       }
       async function leg(name: string) {
         try {
-          await run.step(`ship ${name}`, () => log.push('ship'));
+          await run.step(`ship ${name}`, () => log.push('ship'), { compensates: ships });
         } catch (error) {
           await run.step(`unpack ${name}`, ({ attempt }) => unpack(name, attempt), { compensates });
           throw error;
@@ -240,15 +242,39 @@ for (const [kind, limiter] of Object.entries(limiters)) {
     });
     const { chronos, queue } = await start(t, [order], { backoff: '1m' });
     const { id } = await queue.add(order, null);
-    await queue.drain();
-    while ((await queue.get(id))?.state === 'active');
-    assert.match(`${(await queue.get(id))?.failure}`, /"unpack a" seems.*compensates: true/);
+    async function stall() {
+      await queue.drain();
+      while ((await queue.get(id))?.state === 'active');
+      return `${(await queue.get(id))?.failure}`;
+    }
+    assert.match(await stall(), /"unpack a" follows.*compensates: true/);
     compensates = true;
+    await queue.retry(id);
+    assert.match(await stall(), /"ship c" follows.*or false/);
+    ships = false;
     await queue.retry(id);
     await chronos.advance('2m', { drain: queue });
     assert.deepEqual([(await queue.get(id))?.state, log], ['cancelled', [...'abcd']]);
   });
 }
+
+test('unmarked compensation stalls the run, even if its failure would be ignored', async (t) => {
+  const order = workflow('order', async (run) => {
+    await run.step('book', () => queue.cancel(run.id));
+    try {
+      await run.sleep('cool off', '1d');
+    } finally {
+      await run.step('marked', () => 1, { compensates: true });
+      const undo = async () => (await run.step('unpack', () => 1), run.step('refund', () => 1));
+      await Promise.allSettled([undo()]);
+    }
+  });
+  const { queue } = await start(t, [order]);
+  const { id } = await queue.add(order, null);
+  await queue.drain();
+  while ((await queue.get(id))?.state === 'active');
+  assert.match(`${(await queue.get(id))?.failure}`, /"refund" follows/);
+});
 
 test('a bug stalls a run, and a retry keeps its steps and its version', async (t) => {
   let steps = 0;

@@ -520,13 +520,17 @@ def test_only_the_tasks_of_a_handler_compensate(chronos: Server, join: str) -> N
     async def limited(run: AsyncRun) -> None:
         slots = asyncio.Semaphore(2)
 
+        async def step(name: str) -> None:
+            mark: Any = {"compensates": False} if is_marked and "ship" in name else {}
+            await run.step(name, partial(calls.append, name), **mark)
+
         async def act(name: str) -> None:
             async with slots:
-                await asyncio.gather(run.step(name, partial(calls.append, name)))
+                await asyncio.gather(step(name))
 
         async def dispatch(name: str) -> asyncio.Task[None]:
             await slots.acquire()
-            task = asyncio.create_task(run.step(name, partial(calls.append, name)))
+            task = asyncio.create_task(step(name))
             task.add_done_callback(lambda _: slots.release())
             return task
 
@@ -547,7 +551,14 @@ def test_only_the_tasks_of_a_handler_compensate(chronos: Server, join: str) -> N
             await act_all(["a", "b", "c"])
             await run.sleep("replay", "0s")
 
+    is_marked = join == "group"  # It cancels the waiting tasks itself.
     flows = begin(chronos, limited, notify)  # With a plain function, a thread begins each turn.
+    if not is_marked:
+        flows.drain()
+        until(lambda: status(flows).state == "stalled")
+        assert "step 'ship 2' follows" in str(status(flows).failure)
+        is_marked = True
+        flows.retry("r")
     chronos.advance("1s", drain=flows)
     assert (status(flows).state, sorted(calls)) == ("cancelled", ["a", "b", "c"])
 
@@ -563,12 +574,12 @@ def test_a_cancellation_stops_what_a_pool_holds_back(chronos: Server, threads: i
 
     @workflow("limited")
     def limited(run: Run) -> None:
-        def act(name: str, compensates: bool = False) -> None:
-            run.step(name, partial(calls.append, name), compensates=compensates)
+        def act(name: str, **options: Any) -> None:
+            run.step(name, partial(calls.append, name), **options)
 
         def leg(n: int) -> None:
             try:
-                run.step(f"ship {n}", partial(send, n))
+                run.step(f"ship {n}", partial(send, n), compensates=False)
             except RunCancelled:
                 if n == 50:
                     act("unpack")
@@ -597,38 +608,40 @@ def test_unmarked_compensation_in_a_pool_stalls_the_run(chronos: Server) -> None
             run.sleep("cool off", "1d")
         finally:
             with ThreadPoolExecutor() as pool:
-                pool.submit(run.step, "refund", lambda: refund(9), compensates=is_marked).result()
+                pool.submit(lambda: run.step("refund", lambda: refund(9), **mark))  # never joined
 
-    is_marked, flows = False, begin(chronos, order)
+    mark: dict[str, Any] = {}
+    flows = begin(chronos, order)
     flows.drain()
     flows.cancel("r")
     flows.drain()
     until(lambda: status(flows).state == "stalled")
-    assert "step 'refund' seems to compensate" in str(status(flows).failure)
-    is_marked = True
+    assert "step 'refund' follows" in str(status(flows).failure)
+    mark["compensates"] = True
     flows.retry("r")
     flows.drain()
     assert (status(flows).state, calls) == ("cancelled", [9])
 
 
-@pytest.mark.parametrize(("has_caught", "want"), [(True, ["next"]), (False, [])])
-def test_a_function_goes_on_only_if_it_has_caught_the_cancellation(
-    chronos: Server, has_caught: bool, want: list[str]
-) -> None:
+@pytest.mark.parametrize("is_in_branch", [False, True])
+def test_compensation_may_follow_its_handler(chronos: Server, is_in_branch: bool) -> None:
     @workflow("order")
-    def order(run: Run) -> None:
-        run.step("book", lambda: flows.cancel("r"))
-        with ThreadPoolExecutor() as pool:
-            pool.submit(run.step, "ship", int)
-        if has_caught:
-            with suppress(RunCancelled):
-                run.sleep("cool off", "1d")
-        run.step("next", partial(calls.append, "next"))
-        run.sleep("replay", "0s")
+    async def order(run: AsyncRun) -> None:
+        async def leg() -> None:
+            if is_in_branch:
+                with suppress(RunCancelled):
+                    await run.step("ship", int)
+            else:
+                await asyncio.gather(run.step("ship", int), return_exceptions=True)
+            await run.step("refund", lambda: refund(9))
+            await asyncio.gather(run.step("tell", lambda: refund(1)))
+
+        await run.step("book", lambda: flows.cancel("r"))
+        await (asyncio.create_task(leg()) if is_in_branch else leg())
 
     flows = begin(chronos, order)
-    chronos.advance("1s", drain=flows)
-    assert (status(flows).state, calls) == ("completed" if has_caught else "cancelled", want)
+    flows.drain()
+    assert (status(flows).state, calls) == ("completed", [9, 1])
 
 
 def test_a_step_that_its_task_group_has_cancelled_stays_ended(chronos: Server) -> None:

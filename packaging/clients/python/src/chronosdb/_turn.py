@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from functools import partial, wraps
 from typing import Any, Concatenate, NoReturn, TypedDict
 
-from ._cancellation import Cancellation, follows_cancellation
+from ._cancellation import Cancellation
 from ._commits import Committer, take
 from ._errors import ChildError, InvalidError, RunCancelled, RunFailed, StepError
 from ._handlers import shorten
@@ -47,7 +47,7 @@ class StepOptions(TypedDict, total=False):
     """The options of a step. Those of its retries mean the same as in `declare`, their default."""
 
     compensates: bool
-    """Lets the step run in a cancelled run, also in a thread that does not handle that itself."""
+    """Whether the step runs in a cancelled run. One in a thread pool must say."""
     attempts: int
     backoff: Duration
     backoff_factor: float
@@ -110,7 +110,6 @@ class Turn:
         self._raised_at: tuple[str, str] | None = None  # the cancellation, until a call follows
         self._revision, self._is_cancelled = run["revision"], run.get("cancelled", False)
         self.cancellation, self._cancels_children = Cancellation(), False
-        self._refused: dict[BaseException, tuple[str, str]] = {}  # after the first RunCancelled
         self._progress = self._sent_progress = run.get("progress")
         self._values: deque[Json] = deque()  # not yet sent
         self._failures: list[Json] = []  # They wait for the commit that has their timers.
@@ -127,8 +126,9 @@ class Turn:
         rules = self._job._step_rules | _rules_of(options)
         if not callable(function):
             raise InvalidError(f"step {name!r} needs a function, as in lambda: send(mail)")
-        is_exempt = self.cancellation.is_handled() or bool(options.get("compensates"))
-        with self._calling("step", name, is_exempt) as outcome:
+        compensates = options.get("compensates")
+        is_exempt = self.cancellation.is_raised or bool(compensates)
+        with self._calling("step", name, compensates) as outcome:
             try:
                 if outcome is None:
                     outcome = yield from self._attempt(name, function, rules, is_exempt)
@@ -281,8 +281,6 @@ class Turn:
                 error = unfit
             if last == _CANCELLED_END and self._position and self._raised_at:
                 last, error = None, _uncompensated(self._position, self._raised_at)
-            elif last == _CANCELLED_END and error and (skipped := self._skipped_by(error)):
-                last, error = None, _unmarked(*skipped)
         if last:
             self._values += self._failures
         else:  # A bug or a shutdown has cancelled those steps, so the next attempt runs them.
@@ -296,26 +294,27 @@ class Turn:
                 yield from self._commit({"failure": _text_of(cause)})
             raise cause
 
-    def _skipped_by(self, error: BaseException) -> tuple[str, str] | None:
-        """Returns a refused call whose exception has come out of a handler of the cancellation."""
-        if not follows_cancellation(error.__context__):
-            return None
-        return self._refused.get(error)
-
     def check_job(self) -> None:
         self._job.check()
 
     @contextmanager
-    def _calling(self, call: str, name: str, is_exempt: bool = False) -> Iterator[Json | None]:
+    def _calling(
+        self, call: str, name: str, compensates: bool | None = None
+    ) -> Iterator[Json | None]:
         """Yields the call's stored outcome."""
         self._check_turn()
         checked_name(f"a {call}", name)
         if _stepping.get()[0] is self:
             raise InvalidError(f"{call} {name!r} is inside a step; calls do not nest")
         outcome = self._stored["outcome", call, name].get(0, {}).get("data")
-        is_late = self.cancellation.is_raised and not (is_exempt or self.cancellation.is_handled())
+        if self.cancellation.is_raised and compensates is None:
+            compensates = self.cancellation.compensates()
+        is_late = self.cancellation.is_raised and outcome is None
+        if is_late and compensates is None:
+            self._abandon(_unmarked(call, name))
+            raise _TurnOver
         with self._lock:
-            self._enter(call, name, is_refused=is_late and outcome is None)
+            self._enter(call, name, is_refused=is_late and not compensates)
         try:
             if outcome == _CANCELLED and call != "step":
                 self._raise_cancellation(call, name)
@@ -343,8 +342,7 @@ class Turn:
             self._position = None
         if is_refused:  # Nothing is stored, so that corrected code can still make the call.
             self.cancellation.note_raised()
-            self._refused[error := RunCancelled()] = call, name
-            raise error
+            raise RunCancelled
         self._open[call, name] = None
 
     def _check_turn(self) -> None:
@@ -571,8 +569,8 @@ def _uncompensated(position: tuple[str, str], raised_at: tuple[str, str]) -> Fin
 
 def _unmarked(call: str, name: str) -> FinalError:
     return FinalError(
-        f"{call} {name!r} seems to compensate, but its thread or task does not handle the "
-        "cancellation; make it a step with compensates=True, and retry the run"
+        f"{call} {name!r} follows the cancellation in a thread or task of its own; make it a step "
+        "with compensates=True if it must run, or False if it must not, and retry the run"
     )
 
 
