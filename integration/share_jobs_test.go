@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -302,12 +303,20 @@ func testJobScansAreBounded(t *testing.T, brokers []*harness.Server) {
 	d.produce(d.record(0, "k", "ready"), d.deadLetter(2000, "k", "first"), d.deadLetter(2001, "k", "second"))
 	get := func(path, want string) {
 		t.Helper()
-		resp, err := http.Get("http://" + brokers[0].HTTPAddr() + httpapi.SharePath(d.group) + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer resp.Body.Close()
-		if body, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(string(body), want) {
+		var body []byte
+		err := harness.Eventually(2*time.Minute, func() error {
+			resp, err := http.Get("http://" + brokers[0].HTTPAddr() + httpapi.SharePath(d.group) + path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			body, err = io.ReadAll(resp.Body)
+			if bytes.Contains(body, []byte("is still indexing")) { // That may outlast a request.
+				return errors.New(resp.Status)
+			}
+			return err
+		})
+		if err != nil || !strings.Contains(string(body), want) {
 			t.Errorf("%s: want %s in %.200s, %v", path, want, body, err)
 		}
 	}
