@@ -2,9 +2,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { type Batcher, ENTRIES_MAX, type Part, countFitting } from './batcher.js';
+import { callAtStackBottom, isCalledByWorkflow } from './callstack.js';
 import { InvalidError, UnavailableError, checkNames } from './errors.js';
 import { type Attempt, Defer, FinalError, RetryError, reasonOf } from './job.js';
-import { isOwnLine, runAsOwnLine } from './ownline.js';
 import { type Duration, PLAIN_DURATION, checkSize, durationMs, jsonOf } from './record.js';
 import { describeKept } from './value.js';
 import { nextTurn } from './waiting.js';
@@ -282,7 +282,7 @@ export class Turn {
       },
     };
     try {
-      const result = await runAsOwnLine(() => this.#workflow.fn(run as Run<never>));
+      const result = await callAtStackBottom(() => this.#workflow.fn(run as Run<never>));
       const [open] = this.#open;
       if (open && !this.#hasThrown) throw new InvalidError(`the workflow has not awaited ${open}`);
       if (this.#position && this.#mustCancel()) {
@@ -323,7 +323,7 @@ export class Turn {
         if (isNested) throw new InvalidError(`${title} is inside a step; calls do not nest`);
         checkName(`the name of a ${call}`, name);
         const isLate = this.#hasRaisedCancellation && !this.#outcome(call, name);
-        if (isLate && compensates === undefined && !isOwnLine()) {
+        if (isLate && typeof compensates !== 'boolean' && !isCalledByWorkflow()) {
           this.#fault ??= { error: unmarked(title) };
           this.#wake();
           return await never();

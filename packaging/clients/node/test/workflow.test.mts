@@ -265,7 +265,10 @@ test('unmarked compensation stalls the run, even if its failure would be ignored
       await run.sleep('cool off', '1d');
     } finally {
       await run.step('marked', () => 1, { compensates: true });
-      const undo = async () => (await run.step('unpack', () => 1), run.step('refund', () => 1));
+      async function undo() {
+        await run.step('unpack', () => 1);
+        await run.step('refund', () => 1, { compensates: null as never });
+      }
       await Promise.allSettled([undo()]);
     }
   });
