@@ -644,6 +644,39 @@ def test_compensation_may_follow_its_handler(chronos: Server, is_in_branch: bool
     assert (status(flows).state, calls) == ("completed", [9, 1])
 
 
+@pytest.mark.parametrize("join", ["gather", "wait", "nested"])
+def test_a_branch_that_has_awaited_the_cancellation_skips_no_refund(
+    chronos: Server, join: str
+) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        async def ship() -> None:
+            await asyncio.gather(run.step("ship", int))
+
+        async def leg() -> None:
+            if join == "wait":
+                await asyncio.wait([shipment := asyncio.create_task(run.step("ship", int))])
+                shipment.exception()
+            else:
+                work = ship() if join == "nested" else run.step("ship", int)
+                await asyncio.gather(work, return_exceptions=True)
+            await run.step("refund", lambda: refund(9), **mark)
+
+        await run.step("book", lambda: flows.cancel("r"))
+        await asyncio.gather(leg())
+
+    mark: dict[str, Any] = {}
+    flows = begin(chronos, order)
+    flows.drain()
+    until(lambda: status(flows).state != "active")
+    assert (status(flows).state, calls) == ("stalled", [])
+    assert "step 'refund' follows" in str(status(flows).failure)
+    mark["compensates"] = True
+    flows.retry("r")
+    flows.drain()
+    assert (status(flows).state, calls) == ("completed", [9])
+
+
 def test_a_step_that_its_task_group_has_cancelled_stays_ended(chronos: Server) -> None:
     bugs = [KeyError("a bug")]
 

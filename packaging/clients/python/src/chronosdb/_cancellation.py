@@ -16,6 +16,8 @@ class Cancellation:
         # other items, so it is never among them.
         self._told: set[object] = set()
         self._older_tasks: set[asyncio.Task[object]] = set()
+        # These tasks have awaited one that knows, so they may have got its exception as a result.
+        self._waiters: set[object] = set()
 
     def note_owner(self) -> None:
         self._told.add(_caller())
@@ -25,7 +27,13 @@ class Cancellation:
             if not self.is_raised:
                 self._older_tasks = asyncio.all_tasks()
             self._told.add(caller)
+            self._note_waiters(asyncio.capture_call_graph())
         self.is_raised = True
+
+    def _note_waiters(self, task: asyncio.FutureCallGraph | None) -> None:
+        for waiter in task.awaited_by if task else ():
+            self._waiters.add(waiter.future)
+            self._note_waiters(waiter)
 
     def compensates(self) -> bool | None:
         """Judges the caller after the first `RunCancelled`. None means that nothing shows it."""
@@ -36,7 +44,7 @@ class Cancellation:
         if caller in self._told:
             return True
         if caller in self._older_tasks:
-            return False
+            return None if caller in self._waiters else False
         graph = asyncio.capture_call_graph() if isinstance(caller, asyncio.Task) else None
         return True if graph and self._serves_handler(graph) else None
 
