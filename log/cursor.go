@@ -160,8 +160,9 @@ type scanner struct {
 // tryRead fills p in a special way, or returns false to have it read in the usual one.
 type tryRead func(s *segment, p []byte, pos int64) bool
 
-// scanBlockBytes is a scanner's read size. The buffer grows beyond it only for a larger batch.
-const scanBlockBytes = 1 << 20
+// A scanner's reads grow by the factor scanGrowth from scanFirstBytes to scanBlockBytes, because
+// many scans need only one batch. The buffer grows beyond that only for a larger batch.
+const scanFirstBytes, scanGrowth, scanBlockBytes = 16 << 10, 4, 1 << 20
 
 // next returns the batch at s.pos and advances past it. It returns io.EOF at the end. It checks the
 // length of the batch, but not the CRC. The batch is valid until the next call.
@@ -198,8 +199,9 @@ func (s *scanner) fill(n int) error {
 	if s.size-s.pos < int64(n) {
 		return fmt.Errorf("%w: the file ends within a header", batch.ErrShort)
 	}
-	if n > cap(s.buf) || s.buf == nil {
-		grown := make([]byte, max(int64(n), min(scanBlockBytes, s.size-s.pos)))
+	block := min(max(scanFirstBytes, scanGrowth*int64(cap(s.buf))), scanBlockBytes, s.size-s.pos)
+	if size := max(n, int(block)); size > cap(s.buf) {
+		grown := make([]byte, size)
 		copy(grown, s.buf[s.lo:s.hi])
 		s.buf = grown
 	} else {

@@ -13,8 +13,8 @@ import (
 
 // Batches calls fn in order for every batch that contains an offset in [from, to), after checking
 // its CRC. The batch is valid only during the call. An error from fn stops the scan and is
-// returned. The range is clamped to the log's end, and is read 1 MiB at a time. A concurrent
-// Truncate must not remove any part of the range.
+// returned. The range is clamped to the log's end. A concurrent Truncate must not remove any part
+// of it.
 func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
 	return l.batches(from, to, nil, fn)
 }
