@@ -29,7 +29,8 @@ func CheckNew(text string) error {
 
 func eventBridgeProblem(text string) string {
 	if advice := eventBridgeAdvice(text); advice != "" {
-		return " is ambiguous, because cron's six fields start with the second; " + advice
+		return " is ambiguous, because cron's six fields start with the second; " + advice + ", or " +
+			quoted(strings.ReplaceAll(text, "?", "*")) + " for cron's"
 	}
 	return ""
 }

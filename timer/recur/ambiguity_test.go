@@ -18,6 +18,7 @@ func TestNewExpressionsThatAreRefused(t *testing.T) {
 		"cron(75-5 * * * ? *)": "there is no minute 75",
 		"0 0 24-6 * * ? 2030":  "there is no hour 24",
 		"0 10 * * ? *":         `write "cron(0 10 * * ? *)" or "0 10 * * *"`,
+		"0 20 * * ? *":         `or "0 20 * * * *" for cron's`,
 		"0 10 ? * 2 *":         `or "0 10 * * MON"`,
 		"? 10 * * *":           "has ? as the minute",
 		"0 15 10 ? * 6":        "day 6 is SAT in cron, but FRI in Quartz",

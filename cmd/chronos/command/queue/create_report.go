@@ -99,7 +99,11 @@ func (r report) writePart(w io.Writer, p *queue.Part) {
 	for _, name := range slices.Sorted(maps.Keys(p.Settings)) {
 		isUnused := name == metadata.ConfigDeadLetterTopic && r.holdsRuns()
 		if name != settingPartitions && name != settingReplicas && !isUnused {
-			fmt.Fprintf(w, "  %s=%s%s\n", name, output.Graphic(p.Settings[name]), remark(p, name))
+			note := remark(p, name)
+			if p == &r.plan.DeadLetters && name == metadata.ConfigRetentionMs && r.keepsDeadJobs() {
+				note = " (deletes no dead job)"
+			}
+			fmt.Fprintf(w, "  %s=%s%s\n", name, output.Graphic(p.Settings[name]), note)
 		}
 	}
 }
@@ -137,9 +141,14 @@ func (r report) retries() string {
 	return text + " over at least " + output.Distance(int64(totalMs)) + "."
 }
 
+func (r report) keepsDeadJobs() bool {
+	waits, isSet := r.plan.DeadLetters.Settings[metadata.ConfigRetentionWaits]
+	return !isSet || waits == "true"
+}
+
 func (r report) deadLetters() string {
 	p := &r.plan.DeadLetters
-	if waits, isSet := p.Settings[metadata.ConfigRetentionWaits]; !isSet || waits == "true" {
+	if r.keepsDeadJobs() {
 		return fmt.Sprintf("It then goes to %s, and stays there until you redrive or drop it.", p.Name)
 	}
 	kept := "forever"

@@ -230,10 +230,12 @@ func (p *Part) after() current {
 	return c
 }
 
-// neverReset has a topic's shape, and the configs that hold an operator's work in progress.
+// neverReset has a topic's shape, the configs that hold an operator's work in progress, and one
+// that a file should no longer have, although a cluster at level 6 still obeys it.
 var neverReset = []string{
 	SettingPartitions, SettingReplicas, metadata.ConfigSharePaused,
 	metadata.ConfigThrottledLeaders, metadata.ConfigThrottledFollowers,
+	metadata.ConfigScheduleReplaceJobs,
 }
 
 // GuardsRecords reports whether the reset of a config could delete records. Only a value in the
