@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
@@ -51,8 +53,12 @@ func (n *Node) handleEnds(ctx context.Context, _ string, q *[]announcedStart) ([
 		// Each cancellation after the baseline must store its own cutoff. One that a recall finds has
 		// the position of a mark, so it would count as earlier.
 		l.Claimed(start.From)
-		if l.HasForgotten(max(start.From, l.Start())) && p.ResetDirectories(ctx) != nil {
-			continue
+		if l.HasForgotten(max(start.From, l.Start())) {
+			if err := p.ResetDirectories(ctx); err != nil {
+				n.o.Logger.Warn("a share group cannot start at older jobs until all partitions of their "+
+					"topic have leaders; repeat the request", zap.String("partition", p.Name()), zap.Error(err))
+				continue
+			}
 		}
 		end := leaderEnd{share.EpochEnd{Epoch: l.LeaderEpoch(), End: l.End(false)}, p.Baseline()}
 		if l.Check() != nil {
