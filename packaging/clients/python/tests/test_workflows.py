@@ -644,7 +644,7 @@ def test_compensation_may_follow_its_handler(chronos: Server, is_in_branch: bool
     assert (status(flows).state, calls) == ("completed", [9, 1])
 
 
-@pytest.mark.parametrize("join", ["gather", "wait", "nested"])
+@pytest.mark.parametrize("join", ["gather", "wait", "nested", "late", "ladder"])
 def test_a_branch_that_has_awaited_the_cancellation_skips_no_refund(
     chronos: Server, join: str
 ) -> None:
@@ -656,6 +656,19 @@ def test_a_branch_that_has_awaited_the_cancellation_skips_no_refund(
         async def leg() -> None:
             if join == "wait":
                 await asyncio.wait([shipment := asyncio.create_task(run.step("ship", int))])
+                shipment.exception()
+            elif join == "late":
+                shipment = asyncio.create_task(run.step("ship", int))
+                has_ended = asyncio.Event()
+                shipment.add_done_callback(lambda _: has_ended.set())
+                await has_ended.wait()
+                await asyncio.gather(shipment, return_exceptions=True)
+            elif join == "ladder":  # It has too many paths to visit, and is too deep to recurse.
+                shipment = asyncio.create_task(run.step("ship", int))
+                rung: list[asyncio.Task[Any]] = [shipment]
+                for _ in range(1500):
+                    rung = [asyncio.create_task(asyncio.wait(rung)) for _ in range(2)]
+                await asyncio.wait(rung)
                 shipment.exception()
             else:
                 work = ship() if join == "nested" else run.step("ship", int)
@@ -675,6 +688,35 @@ def test_a_branch_that_has_awaited_the_cancellation_skips_no_refund(
     flows.retry("r")
     flows.drain()
     assert (status(flows).state, calls) == ("completed", [9])
+
+
+def test_a_branch_goes_no_further_while_its_child_compensates(chronos: Server) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        has_got_it, has_tried = asyncio.Event(), asyncio.Event()
+
+        async def ship() -> None:
+            try:
+                await run.step("ship", int)
+            finally:
+                has_got_it.set()
+                await has_tried.wait()
+                await run.step("refund", lambda: refund(9))
+
+        async def leg() -> None:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(ship())
+                await has_got_it.wait()
+                with suppress(RunCancelled):
+                    await run.step("tell", lambda: refund(1))
+                has_tried.set()
+
+        await run.step("book", lambda: flows.cancel("r"))
+        await asyncio.gather(leg())
+
+    flows = begin(chronos, order)
+    flows.drain()
+    assert (status(flows).state, calls) == ("cancelled", [9])
 
 
 def test_a_step_that_its_task_group_has_cancelled_stays_ended(chronos: Server) -> None:

@@ -3,6 +3,9 @@
 import asyncio
 import sys
 import threading
+from collections import defaultdict
+from collections.abc import Collection, Container
+from itertools import chain
 
 from ._errors import RunCancelled
 
@@ -16,8 +19,13 @@ class Cancellation:
         # other items, so it is never among them.
         self._told: set[object] = set()
         self._older_tasks: set[asyncio.Task[object]] = set()
-        # These tasks have awaited one that knows, so they may have got its exception as a result.
-        self._waiters: set[object] = set()
+        # For a task, the tasks that know and that it has awaited. Their exception may have reached
+        # it as a result.
+        self._awaited: defaultdict[object, list[asyncio.Task[object]]] = defaultdict(list)
+        # Any task may later collect one that nobody awaited at the first exception. Those that know
+        # are listed under None. A gather that fails leaves its other tasks to nobody, so the later
+        # state does not count.
+        self._unawaited: set[object] = set()
 
     def note_owner(self) -> None:
         self._told.add(_caller())
@@ -26,14 +34,12 @@ class Cancellation:
         if isinstance(caller := _caller(), asyncio.Task):
             if not self.is_raised:
                 self._older_tasks = asyncio.all_tasks()
-            self._told.add(caller)
-            self._note_waiters(asyncio.capture_call_graph())
+                self._unawaited = {task for task in self._older_tasks if not _awaited_by(task)}
+            if caller not in self._told:
+                self._told.add(caller)
+                for waiter in {None} if caller in self._unawaited else _waiters_of(caller):
+                    self._awaited[waiter].append(caller)
         self.is_raised = True
-
-    def _note_waiters(self, task: asyncio.FutureCallGraph | None) -> None:
-        for waiter in task.awaited_by if task else ():
-            self._waiters.add(waiter.future)
-            self._note_waiters(waiter)
 
     def compensates(self) -> bool | None:
         """Judges the caller after the first `RunCancelled`. None means that nothing shows it."""
@@ -44,15 +50,27 @@ class Cancellation:
         if caller in self._told:
             return True
         if caller in self._older_tasks:
-            return None if caller in self._waiters else False
-        graph = asyncio.capture_call_graph() if isinstance(caller, asyncio.Task) else None
-        return True if graph and self._serves_handler(graph) else None
+            sources = chain(self._awaited[caller], self._awaited[None])
+            return None if any(task.done() for task in sources) else False
+        serves_handler = not self._told.isdisjoint(_waiters_of(caller, self._older_tasks))
+        return True if serves_handler else None
 
-    def _serves_handler(self, task: asyncio.FutureCallGraph) -> bool:
-        return task.future not in self._older_tasks and any(
-            waiter.future in self._told or self._serves_handler(waiter)
-            for waiter in task.awaited_by
-        )
+
+def _waiters_of(task: object, ends: Container[object] = ()) -> set[object]:
+    """Returns the tasks that await a task, directly or through others that are not among `ends`."""
+    found: set[object] = set()
+    unvisited = [task]
+    while unvisited:
+        for waiter in _awaited_by(unvisited.pop()):
+            if waiter not in found and waiter not in ends:
+                unvisited.append(waiter)
+            found.add(waiter)
+    return found
+
+
+def _awaited_by(task: object) -> Collection[object]:
+    # asyncio.capture_call_graph would recurse, and visit a task once for each path to it.
+    return getattr(task, "_asyncio_awaited_by", None) or ()
 
 
 def _follows_cancellation(error: object) -> bool:
