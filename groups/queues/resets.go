@@ -55,8 +55,8 @@ func (n *Node) handleEnds(ctx context.Context, _ string, q *[]announcedStart) ([
 		l.Claimed(start.From)
 		if l.HasForgotten(max(start.From, l.Start())) {
 			if err := p.ResetDirectories(ctx); err != nil {
-				n.o.Logger.Warn("a share group cannot start at older jobs until all partitions of their "+
-					"topic have leaders; repeat the request", zap.String("partition", p.Name()), zap.Error(err))
+				n.o.Logger.Warn("a share group cannot start at older jobs, because another partition of "+
+					"their topic has not responded", zap.String("partition", p.Name()), zap.Error(err))
 				continue
 			}
 		}

@@ -100,8 +100,9 @@ func (r report) writePart(w io.Writer, p *queue.Part) {
 		isUnused := name == metadata.ConfigDeadLetterTopic && r.holdsRuns()
 		if name != settingPartitions && name != settingReplicas && !isUnused {
 			note := remark(p, name)
-			if p == &r.plan.DeadLetters && name == metadata.ConfigRetentionMs && r.keepsDeadJobs() {
-				note = " (deletes no dead job)"
+			isLimit := name == metadata.ConfigRetentionMs && !strings.HasPrefix(p.Settings[name], "-")
+			if isLimit && p == &r.plan.DeadLetters && r.keepsDeadJobs() {
+				note += " (deletes no dead job)"
 			}
 			fmt.Fprintf(w, "  %s=%s%s\n", name, output.Graphic(p.Settings[name]), note)
 		}
