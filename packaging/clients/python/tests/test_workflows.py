@@ -690,6 +690,80 @@ def test_a_branch_that_has_awaited_the_cancellation_skips_no_refund(
     assert (status(flows).state, calls) == ("completed", [9])
 
 
+@pytest.mark.parametrize("begins", ["before", "behind a lock", "after"])
+@pytest.mark.parametrize("news", ["event", "queue", "future", "condition", "poll"])
+def test_a_task_that_hears_of_the_cancellation_skips_no_refund(
+    chronos: Server, news: str, begins: str
+) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        event, lock, condition = asyncio.Event(), asyncio.Lock(), asyncio.Condition()
+        queue, future = asyncio.Queue[None](), asyncio.Future[None]()
+
+        async def undo() -> None:
+            if begins == "behind a lock":
+                await lock.acquire()
+            if news == "condition":
+                async with condition:
+                    await condition.wait_for(event.is_set)
+            while news == "poll" and not event.is_set():  # noqa: ASYNC110
+                await asyncio.sleep(0)
+            await {"queue": queue.get, "future": lambda: future}.get(news, event.wait)()
+            await run.step("refund", lambda: refund(9), **mark)
+
+        await lock.acquire()
+        await run.step("book", lambda: flows.cancel("r"))
+        undoing = asyncio.create_task(undo())
+        if begins != "after":
+            await asyncio.sleep(0)
+        try:
+            await run.sleep("cool off", "1d")
+        finally:
+            lock.release()
+            await asyncio.sleep(0)
+            event.set()
+            queue.put_nowait(None)
+            future.set_result(None)
+            async with condition:
+                condition.notify()
+            await undoing
+
+    mark: dict[str, Any] = {}
+    flows = begin(chronos, order)
+    flows.drain()
+    until(lambda: status(flows).state != "active")
+    assert (status(flows).state, calls) == ("stalled", [])
+    assert "step 'refund' follows" in str(status(flows).failure)
+    mark["compensates"] = True
+    flows.retry("r")
+    flows.drain()
+    assert (status(flows).state, calls) == ("cancelled", [9])
+
+
+def test_a_cancellation_stops_tasks_that_have_yet_to_pass_two_limiters(chronos: Server) -> None:
+    @workflow("limited")
+    async def limited(run: AsyncRun) -> None:
+        slots, lock = asyncio.BoundedSemaphore(2), asyncio.Lock()
+
+        async def send(name: str) -> None:
+            async with slots, lock:
+                await run.step(name, partial(calls.append, name))
+
+        await lock.acquire()
+        await run.step("book", lambda: flows.cancel("r"))
+        sending = asyncio.gather(*(send(f"ship {n}") for n in range(10)), return_exceptions=True)
+        try:
+            await run.sleep("cool off", "1d")
+        finally:
+            await run.step("refund", partial(calls.append, "refund"))
+            lock.release()
+            await sending
+
+    flows = begin(chronos, limited)
+    flows.drain()
+    assert (status(flows).state, calls) == ("cancelled", ["refund"])
+
+
 def test_a_branch_goes_no_further_while_its_child_compensates(chronos: Server) -> None:
     @workflow("order")
     async def order(run: AsyncRun) -> None:
@@ -708,13 +782,19 @@ def test_a_branch_goes_no_further_while_its_child_compensates(chronos: Server) -
                 group.create_task(ship())
                 await has_got_it.wait()
                 with suppress(RunCancelled):
-                    await run.step("tell", lambda: refund(1))
+                    await run.step("tell", lambda: refund(1), **mark)
                 has_tried.set()
 
         await run.step("book", lambda: flows.cancel("r"))
         await asyncio.gather(leg())
 
+    mark: dict[str, Any] = {}
     flows = begin(chronos, order)
+    flows.drain()
+    until(lambda: status(flows).state != "active")
+    assert (status(flows).state, calls) == ("stalled", [])
+    mark["compensates"] = False
+    flows.retry("r")
     flows.drain()
     assert (status(flows).state, calls) == ("cancelled", [9])
 

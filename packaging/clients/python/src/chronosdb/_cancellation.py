@@ -1,13 +1,14 @@
 """Tells compensation from work that a limiter has held back until after the cancellation."""
 
 import asyncio
+import inspect
 import sys
 import threading
-from collections import defaultdict
 from collections.abc import Collection, Container
-from itertools import chain
 
 from ._errors import RunCancelled
+
+_LIMITERS = (asyncio.Semaphore.acquire.__code__, asyncio.Lock.acquire.__code__)
 
 
 class Cancellation:
@@ -19,13 +20,9 @@ class Cancellation:
         # other items, so it is never among them.
         self._told: set[object] = set()
         self._older_tasks: set[asyncio.Task[object]] = set()
-        # For a task, the tasks that know and that it has awaited. Their exception may have reached
-        # it as a result.
-        self._awaited: defaultdict[object, list[asyncio.Task[object]]] = defaultdict(list)
-        # Any task may later collect one that nobody awaited at the first exception. Those that know
-        # are listed under None. A gather that fails leaves its other tasks to nobody, so the later
-        # state does not count.
-        self._unawaited: set[object] = set()
+        # The older tasks that have waited only for their start or a limiter since the first
+        # exception. Any other wait may bring news of it, as an event or another task's end does.
+        self._held_back: set[asyncio.Task[object]] = set()
 
     def note_owner(self) -> None:
         self._told.add(_caller())
@@ -34,12 +31,21 @@ class Cancellation:
         if isinstance(caller := _caller(), asyncio.Task):
             if not self.is_raised:
                 self._older_tasks = asyncio.all_tasks()
-                self._unawaited = {task for task in self._older_tasks if not _awaited_by(task)}
-            if caller not in self._told:
-                self._told.add(caller)
-                for waiter in {None} if caller in self._unawaited else _waiters_of(caller):
-                    self._awaited[waiter].append(caller)
+                for task in self._older_tasks:
+                    self._watch(task)
+            self._told.add(caller)
         self.is_raised = True
+
+    def _watch(self, task: asyncio.Task[object]) -> None:
+        """Judges what a task waits for. Each callback runs after the task's next suspension."""
+        self._held_back.add(task)
+        coroutine = task.get_coro()
+        if _is_unstarted(coroutine):
+            task.get_loop().call_soon(self._watch, task)
+        elif _is_at_limiter(coroutine) and (slot := getattr(task, "_fut_waiter", None)):
+            slot.add_done_callback(lambda _: self._watch(task))
+        else:
+            self._held_back.remove(task)
 
     def compensates(self) -> bool | None:
         """Judges the caller after the first `RunCancelled`. None means that nothing shows it."""
@@ -50,13 +56,26 @@ class Cancellation:
         if caller in self._told:
             return True
         if caller in self._older_tasks:
-            sources = chain(self._awaited[caller], self._awaited[None])
-            return None if any(task.done() for task in sources) else False
+            return False if caller in self._held_back else None
         serves_handler = not self._told.isdisjoint(_waiters_of(caller, self._older_tasks))
         return True if serves_handler else None
 
 
-def _waiters_of(task: object, ends: Container[object] = ()) -> set[object]:
+def _is_unstarted(coroutine: object) -> bool:
+    return inspect.iscoroutine(coroutine) and (
+        inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
+    )
+
+
+def _is_at_limiter(awaited: object) -> bool:
+    while inspect.iscoroutine(awaited):
+        if awaited.cr_code in _LIMITERS:
+            return True
+        awaited = awaited.cr_await
+    return False
+
+
+def _waiters_of(task: object, ends: Container[object]) -> set[object]:
     """Returns the tasks that await a task, directly or through others that are not among `ends`."""
     found: set[object] = set()
     unvisited = [task]
