@@ -4,9 +4,9 @@ import asyncio
 import json
 import threading
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import contextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any
 
@@ -690,29 +690,40 @@ def test_a_branch_that_has_awaited_the_cancellation_skips_no_refund(
     assert (status(flows).state, calls) == ("completed", [9])
 
 
+def assert_refund_needs_its_mark(chronos: Server, order: Any, mark: dict[str, Any]) -> None:
+    flows = begin(chronos, order)
+    flows.drain()
+    flows.cancel("r")
+    for _ in "first turn", "replay":
+        flows.drain()
+        until(lambda: status(flows).state != "active")
+        assert (status(flows).state, calls) == ("stalled", [])
+        assert "step 'refund' follows" in str(status(flows).failure)
+        flows.retry("r")
+    mark["compensates"] = True
+    flows.drain()
+    assert (status(flows).state, calls) == ("cancelled", [9])
+
+
 @pytest.mark.parametrize("begins", ["before", "behind a lock", "after"])
-@pytest.mark.parametrize("news", ["event", "queue", "future", "condition", "poll"])
+@pytest.mark.parametrize("news", ["event", "queue", "future", "marked step"])
 def test_a_task_that_hears_of_the_cancellation_skips_no_refund(
     chronos: Server, news: str, begins: str
 ) -> None:
     @workflow("order")
     async def order(run: AsyncRun) -> None:
-        event, lock, condition = asyncio.Event(), asyncio.Lock(), asyncio.Condition()
+        event, lock = asyncio.Event(), asyncio.Lock()
         queue, future = asyncio.Queue[None](), asyncio.Future[None]()
 
         async def undo() -> None:
             if begins == "behind a lock":
                 await lock.acquire()
-            if news == "condition":
-                async with condition:
-                    await condition.wait_for(event.is_set)
-            while news == "poll" and not event.is_set():  # noqa: ASYNC110
-                await asyncio.sleep(0)
             await {"queue": queue.get, "future": lambda: future}.get(news, event.wait)()
+            if news == "marked step":
+                await run.step("release", int, compensates=True)
             await run.step("refund", lambda: refund(9), **mark)
 
         await lock.acquire()
-        await run.step("book", lambda: flows.cancel("r"))
         undoing = asyncio.create_task(undo())
         if begins != "after":
             await asyncio.sleep(0)
@@ -720,48 +731,68 @@ def test_a_task_that_hears_of_the_cancellation_skips_no_refund(
             await run.sleep("cool off", "1d")
         finally:
             lock.release()
-            await asyncio.sleep(0)
             event.set()
             queue.put_nowait(None)
             future.set_result(None)
-            async with condition:
-                condition.notify()
             await undoing
 
     mark: dict[str, Any] = {}
-    flows = begin(chronos, order)
-    flows.drain()
-    until(lambda: status(flows).state != "active")
-    assert (status(flows).state, calls) == ("stalled", [])
-    assert "step 'refund' follows" in str(status(flows).failure)
-    mark["compensates"] = True
-    flows.retry("r")
-    flows.drain()
-    assert (status(flows).state, calls) == ("cancelled", [9])
+    assert_refund_needs_its_mark(chronos, order, mark)
 
 
-def test_a_cancellation_stops_tasks_that_have_yet_to_pass_two_limiters(chronos: Server) -> None:
+def test_a_task_that_takes_steps_from_a_queue_skips_no_refund(chronos: Server) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        queue = asyncio.Queue[tuple[str, Any]]()
+
+        async def serve() -> None:
+            while True:
+                name, function = await queue.get()
+                try:
+                    await run.step(name, function, **mark)
+                finally:
+                    queue.task_done()
+
+        serving = asyncio.create_task(serve())
+        queue.put_nowait(("charge", int))
+        await queue.join()
+        try:
+            await run.sleep("cool off", "1d")
+        finally:
+            queue.put_nowait(("refund", lambda: refund(9)))
+            await queue.join()
+            serving.cancel()
+
+    mark: dict[str, Any] = {}
+    assert_refund_needs_its_mark(chronos, order, mark)
+
+
+@pytest.mark.parametrize("limiter", ["two", "wrapped", "paced"])
+def test_a_cancellation_stops_the_tasks_behind_a_limiter(chronos: Server, limiter: str) -> None:
     @workflow("limited")
     async def limited(run: AsyncRun) -> None:
         slots, lock = asyncio.BoundedSemaphore(2), asyncio.Lock()
 
-        async def send(name: str) -> None:
-            async with slots, lock:
-                await run.step(name, partial(calls.append, name))
+        @asynccontextmanager
+        async def slot() -> AsyncIterator[None]:
+            async with slots:
+                yield
 
-        await lock.acquire()
+        async def send(n: int) -> None:
+            outer = slot() if limiter == "wrapped" else slots
+            async with outer, lock if limiter == "two" else nullcontext():
+                if limiter == "paced":
+                    await asyncio.sleep(0)
+                await run.step(f"ship {n}", partial(calls.append, n))
+
         await run.step("book", lambda: flows.cancel("r"))
-        sending = asyncio.gather(*(send(f"ship {n}") for n in range(10)), return_exceptions=True)
-        try:
-            await run.sleep("cool off", "1d")
-        finally:
-            await run.step("refund", partial(calls.append, "refund"))
-            lock.release()
-            await sending
+        await asyncio.gather(*map(send, range(10)), return_exceptions=True)
+        await run.sleep("replay", "0s")
+        await run.step("refund", partial(calls.append, "refund"))
 
     flows = begin(chronos, limited)
-    flows.drain()
-    assert (status(flows).state, calls) == ("cancelled", ["refund"])
+    chronos.advance("1s", drain=flows)
+    assert (status(flows).state, calls) == ("completed", ["refund"])
 
 
 def test_a_branch_goes_no_further_while_its_child_compensates(chronos: Server) -> None:

@@ -4,11 +4,15 @@ import asyncio
 import inspect
 import sys
 import threading
+import traceback
 from collections.abc import Collection, Container
+from types import CodeType
 
 from ._errors import RunCancelled
 
 _LIMITERS = (asyncio.Semaphore.acquire.__code__, asyncio.Lock.acquire.__code__)
+
+type _Site = tuple[tuple[CodeType, int], ...]
 
 
 class Cancellation:
@@ -20,32 +24,25 @@ class Cancellation:
         # other items, so it is never among them.
         self._told: set[object] = set()
         self._older_tasks: set[asyncio.Task[object]] = set()
-        # The older tasks that have waited only for their start or a limiter since the first
-        # exception. Any other wait may bring news of it, as an event or another task's end does.
+        # The older tasks that waited for a semaphore or a lock at the first exception.
         self._held_back: set[asyncio.Task[object]] = set()
+        # Where tasks have made calls before it. There are at most as many as calls in the turn.
+        self._ordinary_sites: set[_Site] = set()
 
     def note_owner(self) -> None:
         self._told.add(_caller())
+
+    def note_ordinary_call(self) -> None:
+        if isinstance(caller := _caller(), asyncio.Task) and caller not in self._told:
+            self._ordinary_sites.add(_site_in(caller))
 
     def note_raised(self) -> None:
         if isinstance(caller := _caller(), asyncio.Task):
             if not self.is_raised:
                 self._older_tasks = asyncio.all_tasks()
-                for task in self._older_tasks:
-                    self._watch(task)
+                self._held_back = {t for t in self._older_tasks if _is_at_limiter(t.get_coro())}
             self._told.add(caller)
         self.is_raised = True
-
-    def _watch(self, task: asyncio.Task[object]) -> None:
-        """Judges what a task waits for. Each callback runs after the task's next suspension."""
-        self._held_back.add(task)
-        coroutine = task.get_coro()
-        if _is_unstarted(coroutine):
-            task.get_loop().call_soon(self._watch, task)
-        elif _is_at_limiter(coroutine) and (slot := getattr(task, "_fut_waiter", None)):
-            slot.add_done_callback(lambda _: self._watch(task))
-        else:
-            self._held_back.remove(task)
 
     def compensates(self) -> bool | None:
         """Judges the caller after the first `RunCancelled`. None means that nothing shows it."""
@@ -55,23 +52,35 @@ class Cancellation:
             return True
         if caller in self._told:
             return True
-        if caller in self._older_tasks:
-            return False if caller in self._held_back else None
+        if isinstance(caller, asyncio.Task) and caller in self._older_tasks:
+            # Any task may have heard of it through an event, a queue or a variable. Only one that
+            # leaves a limiter for the same call as an earlier task has clearly not acted on that.
+            is_next_in_line = caller in self._held_back and _site_in(caller) in self._ordinary_sites
+            return False if is_next_in_line else None
         serves_handler = not self._told.isdisjoint(_waiters_of(caller, self._older_tasks))
         return True if serves_handler else None
 
 
-def _is_unstarted(coroutine: object) -> bool:
-    return inspect.iscoroutine(coroutine) and (
-        inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
-    )
+def _site_in(task: asyncio.Task[object]) -> _Site:
+    """Returns the running task's stack, without this library's frames."""
+    site = []
+    outermost = getattr(task.get_coro(), "cr_frame", None)
+    for frame, line in traceback.walk_stack(inspect.currentframe()):
+        if frame.f_globals.get("__package__") != __package__:
+            site.append((frame.f_code, line))
+        if frame is outermost:
+            break
+    return tuple(site)
 
 
 def _is_at_limiter(awaited: object) -> bool:
-    while inspect.iscoroutine(awaited):
+    while inspect.iscoroutine(awaited) and awaited.cr_frame:
         if awaited.cr_code in _LIMITERS:
             return True
-        awaited = awaited.cr_await
+        if awaited.cr_code.co_qualname == "_AsyncGeneratorContextManager.__aenter__":
+            awaited = awaited.cr_frame.f_locals["self"].gen.ag_await
+        else:
+            awaited = awaited.cr_await
     return False
 
 

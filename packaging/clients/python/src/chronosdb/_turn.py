@@ -307,7 +307,9 @@ class Turn:
         if _stepping.get()[0] is self:
             raise InvalidError(f"{call} {name!r} is inside a step; calls do not nest")
         outcome = self._stored["outcome", call, name].get(0, {}).get("data")
-        if self.cancellation.is_raised and compensates is None:
+        if not self.cancellation.is_raised:
+            self.cancellation.note_ordinary_call()
+        elif compensates is None:
             compensates = self.cancellation.compensates()
         is_late = self.cancellation.is_raised and outcome is None
         if is_late and compensates is None:
