@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -54,6 +55,9 @@ func (h home) run(program string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
+	// A script's commands would outlive the shell, and keep its output open for ever.
+	cmd.SysProcAttr = harness.NewGroup()
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.Dir = string(h)
 	cmd.Env = []string{
 		"PATH=" + filepath.Dir(imageBinary()) + ":" + os.Getenv("PATH"), "HOME=" + string(h),
