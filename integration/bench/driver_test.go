@@ -7,7 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
+
+// The harness builds the server only once, so the binary must outlast all tests.
+func TestMain(m *testing.M) {
+	m.Run()
+	_ = harness.RemoveBinary() // A leftover file changes no result.
+}
 
 func newTestBench(t *testing.T, args ...string) *bench {
 	t.Helper()

@@ -32,7 +32,6 @@ func TestJobPeers(t *testing.T) {
 			b := newTestBench(t, "-redis", "-seconds=0.05", "-due-for=100ms", "-redis-timeouts=200",
 				"-dir", t.TempDir())
 			if s.name == chronosName {
-				t.Cleanup(func() { _ = harness.RemoveBinary() }) // A leftover file changes no result.
 				if err := b.prepareBinaries(); err != nil {
 					t.Fatal(err)
 				}

@@ -16,7 +16,6 @@ func TestWorkflowRows(t *testing.T) {
 	}
 	b := newTestBench(t, "-seconds=0.05", "-run-calls=2", "-sleeping-runs=1100", "-dir", t.TempDir(),
 		"-only", "^workflows/(three steps, 64|growth|failover)")
-	t.Cleanup(func() { _ = harness.RemoveBinary() }) // A leftover file changes no result.
 	if err := b.prepareBinaries(); err != nil {
 		t.Fatal(err)
 	}
