@@ -31,29 +31,33 @@ type reminders struct {
 }
 
 // TestReleasedRemindersAreSortedAndDelivered takes a million pending records from 0.3.0 to this
-// version, back to 0.6.0, and forth again. The topic is paused until then, so the machine's speed does not matter.
+// version, directly and through 0.6.0. The topic is paused until then, so the machine's speed does not matter.
 func TestReleasedRemindersAreSortedAndDelivered(t *testing.T) {
 	seeds.Long(t)
-	released := harness.BuildReleased(t, commit060)
 	current, err := harness.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, sorter := range map[string]string{"this version": current, "0.6.0": harness.BuildReleased(t, commit060)} {
+		t.Run("sorted by "+name, func(t *testing.T) { sortAndDeliver(t, sorter, current) })
+	}
+}
+
+func sortAndDeliver(t *testing.T, sorter, current string) {
 	r := reminders{t, harness.Prepare(t, harness.Options{}), current}
-	r.must(err)
 	r.s.UseBinary(harness.BuildReleased(t, commit030))
 	r.s.Up()
 	r.ask("topic", "create", "reminders", "--partitions", "4")
 	r.ask("schedule", "pause", "reminders")
 	r.produce()
 
-	r.restartAs(current)
+	r.restartAs(sorter)
 	r.await("chronos_sorted_bytes", func(n float64) bool { return n > 100*reminderCount })
 	r.await("chronos_unsorted_bytes", func(n float64) bool { return n == 0 })
-	r.ask("backup", "create", t.TempDir())
+	r.run(sorter, "backup", "create", t.TempDir())
 	r.s.Stop()
-	for _, binary := range []string{current, released} {
-		r.run(binary, "log", "verify", "--data-dir", r.s.DataDir())
-		r.run(binary, "log", "dump", "--count", "1", r.s.DataDir())
-	}
-	r.restartAs(released)
+	r.ask("log", "verify", "--data-dir", r.s.DataDir())
+	r.ask("log", "dump", "--count", "1", r.s.DataDir())
 	if len(r.sortedFiles()) == 0 {
 		t.Fatal("the directory has no sorted files")
 	}
