@@ -483,6 +483,16 @@ def test_concurrent_calls(chronos: Server) -> None:
         flows.drain()
 
 
+def mark_after_the_stall(chronos: Server, flows: Workflows, mark: dict[str, Any]) -> None:
+    flows.drain()
+    until(lambda: status(flows).state != "active")
+    assert status(flows).state == "stalled"
+    assert "step 'ship " in str(status(flows).failure)
+    mark["compensates"] = False
+    flows.retry("r")
+    chronos.advance("1s", drain=flows)
+
+
 @pytest.mark.parametrize("pauses", [False, True])
 def test_a_cancellation_reaches_waiting_branches(chronos: Server, pauses: bool) -> None:
     @workflow("limited")
@@ -491,7 +501,7 @@ def test_a_cancellation_reaches_waiting_branches(chronos: Server, pauses: bool) 
 
         async def send(name: str) -> None:
             async with slots:
-                await run.step(name, partial(calls.append, name))
+                await run.step(name, partial(calls.append, name), **mark)
 
         async def leg() -> None:
             try:
@@ -509,8 +519,9 @@ def test_a_cancellation_reaches_waiting_branches(chronos: Server, pauses: bool) 
             await asyncio.gather(run.step("refund", partial(calls.append, "refund")))
             raise
 
+    mark: dict[str, Any] = {}
     flows = begin(chronos, limited)
-    chronos.advance("1s", drain=flows)
+    mark_after_the_stall(chronos, flows, mark)
     assert (status(flows).state, calls) == ("cancelled", ["unpack", "refund"])
 
 
@@ -740,6 +751,34 @@ def test_a_task_that_hears_of_the_cancellation_skips_no_refund(
     assert_refund_needs_its_mark(chronos, order, mark)
 
 
+@pytest.mark.parametrize("limiter", [asyncio.Lock, asyncio.Semaphore])
+def test_a_task_that_chooses_its_step_behind_a_limiter_skips_no_refund(
+    chronos: Server, limiter: Any
+) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        slot = limiter()
+        wanted: list[tuple[str, Any]] = [("charge", int)]
+
+        async def act() -> None:
+            async with slot:
+                await run.step(*wanted.pop(), **mark)
+
+        await asyncio.create_task(act())
+        await slot.acquire()
+        undoing = asyncio.create_task(act())
+        await asyncio.sleep(0)
+        try:
+            await run.sleep("cool off", "1d")
+        finally:
+            wanted.append(("refund", lambda: refund(9)))
+            slot.release()
+            await undoing
+
+    mark: dict[str, Any] = {}
+    assert_refund_needs_its_mark(chronos, order, mark)
+
+
 def test_a_task_that_takes_steps_from_a_queue_skips_no_refund(chronos: Server) -> None:
     @workflow("order")
     async def order(run: AsyncRun) -> None:
@@ -783,15 +822,16 @@ def test_a_cancellation_stops_the_tasks_behind_a_limiter(chronos: Server, limite
             async with outer, lock if limiter == "two" else nullcontext():
                 if limiter == "paced":
                     await asyncio.sleep(0)
-                await run.step(f"ship {n}", partial(calls.append, n))
+                await run.step(f"ship {n}", partial(calls.append, n), **mark)
 
         await run.step("book", lambda: flows.cancel("r"))
         await asyncio.gather(*map(send, range(10)), return_exceptions=True)
         await run.sleep("replay", "0s")
         await run.step("refund", partial(calls.append, "refund"))
 
+    mark: dict[str, Any] = {}
     flows = begin(chronos, limited)
-    chronos.advance("1s", drain=flows)
+    mark_after_the_stall(chronos, flows, mark)
     assert (status(flows).state, calls) == ("completed", ["refund"])
 
 

@@ -307,10 +307,8 @@ class Turn:
         if _stepping.get()[0] is self:
             raise InvalidError(f"{call} {name!r} is inside a step; calls do not nest")
         outcome = self._stored["outcome", call, name].get(0, {}).get("data")
-        if not self.cancellation.is_raised:
-            self.cancellation.note_ordinary_call()
-        elif compensates is None:
-            compensates = self.cancellation.compensates()
+        if self.cancellation.is_raised and compensates is None:
+            compensates = self.cancellation.is_compensating() or None
         is_late = self.cancellation.is_raised and outcome is None
         if is_late and compensates is None:
             self._abandon(_unmarked(call, name))
