@@ -870,6 +870,89 @@ def test_a_branch_goes_no_further_while_its_child_compensates(chronos: Server) -
     assert (status(flows).state, calls) == ("cancelled", [9])
 
 
+@pytest.mark.parametrize("mark", [{}, {"compensates": True}])
+@pytest.mark.parametrize("undoing", ["steps", "backoff", "sleep"])
+@pytest.mark.parametrize("join", ["gather", "group"])
+def test_a_branch_that_ends_first_cuts_no_refund_short(
+    chronos: Server, join: str, undoing: str, mark: dict[str, Any]
+) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        async def leg() -> None:
+            try:
+                await run.step("ship", int)
+            except RunCancelled:
+                if undoing == "sleep":
+                    await run.sleep("pause", "1m")
+                if undoing == "backoff":
+                    await run.step("flaky", lambda: 1 / (run.attempt - 1), backoff="1m", **mark)
+                for n in 1, 2:
+                    await run.step(f"refund {n}", partial(calls.append, n), **mark)
+                raise
+
+        await run.step("book", lambda: flows.cancel("r"))
+        if join == "gather":
+            await asyncio.gather(run.step("mail", int), leg())
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run.step("mail", int))
+            group.create_task(leg())
+
+    flows = begin(chronos, order)
+    if join == "group":
+        flows.drain()
+        until(lambda: status(flows).state != "active")
+        assert status(flows).state == "stalled"
+        assert "compensates, but its task was cancelled" in str(status(flows).failure)
+        join = "gather"
+        flows.retry("r")
+    chronos.advance("2m", drain=flows)
+    assert (status(flows).state, calls) == ("cancelled", [1, 2])
+
+
+def test_a_timeout_is_not_taken_for_the_cancellation(chronos: Server) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        async def leg() -> None:
+            await asyncio.wait([mailing])
+            try:
+                await asyncio.wait_for(asyncio.Event().wait(), 0)
+            except TimeoutError:
+                await run.step("ship late", partial(calls.append, "ship"), **mark)
+
+        await run.step("book", lambda: flows.cancel("r"))
+        mailing = asyncio.create_task(run.step("mail", int))
+        await asyncio.gather(mailing, leg(), return_exceptions=True)
+
+    mark: dict[str, Any] = {}
+    flows = begin(chronos, order)
+    mark_after_the_stall(chronos, flows, mark)
+    assert (status(flows).state, calls) == ("completed", [])
+
+
+def test_a_function_that_waits_for_an_unwound_task_ends_its_turn(chronos: Server) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        queue = asyncio.Queue[tuple[str, Any]]()
+
+        async def serve() -> None:
+            while True:
+                await run.step(*await queue.get(), backoff="1m")
+                queue.task_done()
+
+        serving = asyncio.create_task(serve())
+        try:
+            queue.put_nowait(("flaky", lambda: 1 / (run.attempt - 1)))
+            await queue.join()
+        finally:
+            queue.put_nowait(("tell", lambda: calls.append("tell")))
+            await queue.join()
+            serving.cancel()
+
+    flows = begin(chronos, order)
+    chronos.advance("2m", drain=flows)
+    assert (status(flows).state, calls) == ("completed", ["tell"])
+
+
 def test_a_step_that_its_task_group_has_cancelled_stays_ended(chronos: Server) -> None:
     bugs = [KeyError("a bug")]
 

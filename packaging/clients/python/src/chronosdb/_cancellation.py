@@ -60,6 +60,8 @@ def _awaited_by(task: object) -> Collection[object]:
 
 def _follows_cancellation(error: object) -> bool:
     """Tells whether this is a cancellation, or an exception that has one as a part or context."""
+    if isinstance(error, TimeoutError):  # Its context is the CancelledError of asyncio.timeout.
+        return False
     if isinstance(error, BaseExceptionGroup) and any(map(_follows_cancellation, error.exceptions)):
         return True
     return isinstance(error, RunCancelled | asyncio.CancelledError) or (

@@ -47,7 +47,7 @@ class StepOptions(TypedDict, total=False):
     """The options of a step. Those of its retries mean the same as in `declare`, their default."""
 
     compensates: bool
-    """Whether the step runs in a cancelled run. One in a thread pool must say."""
+    """Whether the step runs in a cancelled run. One in a thread pool or a branch must say."""
     attempts: int
     backoff: Duration
     backoff_factor: float
@@ -105,6 +105,8 @@ class Turn:
         self._lock = threading.RLock()
         self._called: set[tuple[str, str]] = set()
         self._open: dict[tuple[str, str], None] = {}  # the oldest first
+        self._compensating: dict[tuple[str, str], Future[None]] = {}  # the ends of such open calls
+        self._cut_short: tuple[str, str] | None = None  # a compensation whose task was cancelled
         self._has_raised = False  # The workflow may then have left a call's siblings behind.
         self._position = _position_of(run["values"])  # until the replay reaches it
         self._raised_at: tuple[str, str] | None = None  # the cancellation, until a call follows
@@ -133,7 +135,8 @@ class Turn:
                 if outcome is None:
                     outcome = yield from self._attempt(name, function, rules, is_exempt)
             except asyncio.CancelledError:
-                self._interrupt(name)
+                if not (is_exempt and self.cancellation.is_raised):
+                    self._interrupt(name)
                 raise
             if outcome == _CANCELLED:
                 # Its siblings get the cancellation too, or end, before any compensation begins.
@@ -261,6 +264,9 @@ class Turn:
 
     def finish(self, result: object, error: BaseException | None) -> Steps[None]:
         """Follows the workflow's function, and raises whatever must settle the job."""
+        # `gather` raises with its first branch, while the others may still compensate.
+        while self.cancellation.is_raised and (ends := list(self._compensating.values())):
+            yield from ends
         with self._lock:
             self._is_over, is_suspended = True, self._is_suspended
         if idle := self._idle:
@@ -281,6 +287,8 @@ class Turn:
                 error = unfit
             if last == _CANCELLED_END and self._position and self._raised_at:
                 last, error = None, _uncompensated(self._position, self._raised_at)
+            elif last and self._cut_short:
+                last, error = None, _unfinished(*self._cut_short)
         if last:
             self._values += self._failures
         else:  # A bug or a shutdown has cancelled those steps, so the next attempt runs them.
@@ -293,6 +301,11 @@ class Turn:
                 # Without this, the run would look healthy until it stalls.
                 yield from self._commit({"failure": _text_of(cause)})
             raise cause
+
+    @property
+    def is_spent(self) -> bool:
+        """Tells whether nothing is left for the workflow's function but to unwind."""
+        return self._is_over and not self._idle
 
     def check_job(self) -> None:
         self._job.check()
@@ -315,16 +328,23 @@ class Turn:
             raise _TurnOver
         with self._lock:
             self._enter(call, name, is_refused=is_late and not compensates)
+            if compensates and outcome is None:
+                self._compensating[call, name] = _pending()
         try:
             if outcome == _CANCELLED and call != "step":
                 self._raise_cancellation(call, name)
             yield outcome
-        except BaseException:
+        except BaseException as error:
             self._has_raised = True
+            is_cut = isinstance(error, asyncio.CancelledError) and self.cancellation.is_raised
+            if is_cut and (call, name) in self._compensating:
+                self._cut_short = call, name
             raise
         finally:
             with self._lock:
                 del self._open[call, name]
+                if end := self._compensating.pop((call, name), None):
+                    end.set_result(None)
 
     def _enter(self, call: str, name: str, is_refused: bool) -> None:
         if (call, name) in self._called:
@@ -568,9 +588,17 @@ def _uncompensated(position: tuple[str, str], raised_at: tuple[str, str]) -> Fin
 
 
 def _unmarked(call: str, name: str) -> FinalError:
+    cause = f"{call} {name!r} follows the cancellation in a thread or task of its own"
+    advice = "give it compensates=True if it must run, or False if it must not"
+    if call != "step":
+        advice = "move it to the workflow's own function"
+    return FinalError(f"{cause}; {advice}, and retry the run")
+
+
+def _unfinished(call: str, name: str) -> FinalError:
     return FinalError(
-        f"{call} {name!r} follows the cancellation in a thread or task of its own; make it a step "
-        "with compensates=True if it must run, or False if it must not, and retry the run"
+        f"{call} {name!r} compensates, but its task was cancelled; join such branches with gather "
+        "instead of a TaskGroup, keep timeouts inside steps, and retry the run"
     )
 
 

@@ -2,8 +2,9 @@
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Unpack, overload
 
@@ -12,6 +13,8 @@ from ._handlers import has_yield
 from ._job import Job
 from ._records import Duration
 from ._turn import Signal, StepOptions, Steps, Turn, checked_name
+
+_UNWIND_SECONDS = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,10 +194,32 @@ async def play_async(workflow: Workflow, turn: Turn) -> None:
     turn.cancellation.note_owner()
     try:
         running: Any = workflow.function(run)
-        result = await running
+        with _unwinding(turn):
+            result = await running
     except BaseException as raised:
         error = raised
     await run._drive(turn.finish(result, error))
+
+
+@contextmanager
+def _unwinding(turn: Turn) -> Iterator[None]:
+    """Cancels a function that outlasts its turn, as at the `join` of a queue without its task."""
+    task, loop, cancels = asyncio.current_task(), asyncio.get_running_loop(), 0
+    assert task
+
+    def check(was_spent: bool) -> None:
+        nonlocal timer, cancels
+        if was_spent:
+            cancels += task.cancel()
+        timer = loop.call_later(_UNWIND_SECONDS, check, turn.is_spent)
+
+    timer = loop.call_later(_UNWIND_SECONDS, check, False)
+    try:
+        yield
+    finally:
+        timer.cancel()
+        for _ in range(cancels):
+            task.uncancel()
 
 
 def workflow_for(job: Job, workflows: dict[str, Workflow], is_async: bool) -> Workflow:
