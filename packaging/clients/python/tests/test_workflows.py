@@ -909,6 +909,43 @@ def test_a_branch_that_ends_first_cuts_no_refund_short(
     assert (status(flows).state, calls) == ("cancelled", [1, 2])
 
 
+@pytest.mark.parametrize("has_endless_branch", [False, True])
+def test_a_failed_gather_waits_for_nested_refunds(
+    chronos: Server, monkeypatch: pytest.MonkeyPatch, has_endless_branch: bool
+) -> None:
+    @workflow("order")
+    async def order(run: AsyncRun) -> None:
+        slot = asyncio.Lock()
+
+        async def undo(n: int) -> None:
+            async with slot:
+                await run.step(f"refund {n}", partial(calls.append, n), compensates=True)
+
+        async def leg() -> None:
+            try:
+                await asyncio.gather(asyncio.gather(run.step("ship", int)))
+            except RunCancelled:
+                await asyncio.gather(undo(1), undo(2))
+                try:
+                    await asyncio.wait_for(asyncio.Event().wait(), 0)
+                except TimeoutError:
+                    await run.step("refund 3", partial(calls.append, 3))
+                raise
+
+        await run.step("book", lambda: flows.cancel("r"))
+        endless = [asyncio.Event().wait()] if has_endless_branch else []
+        await asyncio.gather(run.step("mail", int), asyncio.create_task(hop(leg())), *endless)
+
+    async def hop(branch: Any) -> None:
+        await asyncio.gather(branch)
+
+    if has_endless_branch:
+        monkeypatch.setattr("chronosdb._workflow._PATIENCE_SECONDS", 1)
+    flows = begin(chronos, order)
+    flows.drain()
+    assert (status(flows).state, calls) == ("cancelled", [1, 2, 3])
+
+
 def test_a_timeout_is_not_taken_for_the_cancellation(chronos: Server) -> None:
     @workflow("order")
     async def order(run: AsyncRun) -> None:
@@ -929,7 +966,11 @@ def test_a_timeout_is_not_taken_for_the_cancellation(chronos: Server) -> None:
     assert (status(flows).state, calls) == ("completed", [])
 
 
-def test_a_function_that_waits_for_an_unwound_task_ends_its_turn(chronos: Server) -> None:
+def test_a_function_that_waits_for_an_unwound_task_ends_its_turn(
+    chronos: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("chronosdb._workflow._PATIENCE_SECONDS", 0.1)
+
     @workflow("order")
     async def order(run: AsyncRun) -> None:
         queue = asyncio.Queue[tuple[str, Any]]()

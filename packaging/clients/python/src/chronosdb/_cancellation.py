@@ -4,8 +4,11 @@ import asyncio
 import sys
 import threading
 from collections.abc import Collection, Container
+from contextvars import ContextVar
 
 from ._errors import RunCancelled
+
+_owner: ContextVar[object] = ContextVar("chronosdb_turn")  # A function's tasks inherit it.
 
 
 class Cancellation:
@@ -17,9 +20,16 @@ class Cancellation:
         # other items, so it is never among them.
         self._told: set[object] = set()
         self._older_tasks: set[asyncio.Task[object]] = set()
+        self._mark = object()
 
     def note_owner(self) -> None:
         self._told.add(_caller())
+        _owner.set(self._mark)
+
+    def branches(self) -> list[asyncio.Task[object]]:
+        """Returns the unfinished tasks that the function has started, directly or not."""
+        tasks = asyncio.all_tasks() - {asyncio.current_task()}
+        return [t for t in tasks if t.get_context().get(_owner) is self._mark]
 
     def note_raised(self) -> None:
         if isinstance(caller := _caller(), asyncio.Task):
@@ -60,8 +70,8 @@ def _awaited_by(task: object) -> Collection[object]:
 
 def _follows_cancellation(error: object) -> bool:
     """Tells whether this is a cancellation, or an exception that has one as a part or context."""
-    if isinstance(error, TimeoutError):  # Its context is the CancelledError of asyncio.timeout.
-        return False
+    if isinstance(error, TimeoutError) and isinstance(error.__cause__, asyncio.CancelledError):
+        return _follows_cancellation(error.__cause__.__context__)  # asyncio.timeout has sent it.
     if isinstance(error, BaseExceptionGroup) and any(map(_follows_cancellation, error.exceptions)):
         return True
     return isinstance(error, RunCancelled | asyncio.CancelledError) or (

@@ -105,7 +105,6 @@ class Turn:
         self._lock = threading.RLock()
         self._called: set[tuple[str, str]] = set()
         self._open: dict[tuple[str, str], None] = {}  # the oldest first
-        self._compensating: dict[tuple[str, str], Future[None]] = {}  # the ends of such open calls
         self._cut_short: tuple[str, str] | None = None  # a compensation whose task was cancelled
         self._has_raised = False  # The workflow may then have left a call's siblings behind.
         self._position = _position_of(run["values"])  # until the replay reaches it
@@ -264,9 +263,6 @@ class Turn:
 
     def finish(self, result: object, error: BaseException | None) -> Steps[None]:
         """Follows the workflow's function, and raises whatever must settle the job."""
-        # `gather` raises with its first branch, while the others may still compensate.
-        while self.cancellation.is_raised and (ends := list(self._compensating.values())):
-            yield from ends
         with self._lock:
             self._is_over, is_suspended = True, self._is_suspended
         if idle := self._idle:
@@ -305,7 +301,12 @@ class Turn:
     @property
     def is_spent(self) -> bool:
         """Tells whether nothing is left for the workflow's function but to unwind."""
-        return self._is_over and not self._idle
+        return bool(self._is_over or self._job.stop_reason) and not self._idle
+
+    @property
+    def calls_at_rest(self) -> int | None:
+        """The number of calls so far, unless one is open."""
+        return None if self._open else len(self._called)
 
     def check_job(self) -> None:
         self._job.check()
@@ -328,8 +329,6 @@ class Turn:
             raise _TurnOver
         with self._lock:
             self._enter(call, name, is_refused=is_late and not compensates)
-            if compensates and outcome is None:
-                self._compensating[call, name] = _pending()
         try:
             if outcome == _CANCELLED and call != "step":
                 self._raise_cancellation(call, name)
@@ -337,14 +336,12 @@ class Turn:
         except BaseException as error:
             self._has_raised = True
             is_cut = isinstance(error, asyncio.CancelledError) and self.cancellation.is_raised
-            if is_cut and (call, name) in self._compensating:
+            if is_cut and compensates and outcome is None:
                 self._cut_short = call, name
             raise
         finally:
             with self._lock:
                 del self._open[call, name]
-                if end := self._compensating.pop((call, name), None):
-                    end.set_result(None)
 
     def _enter(self, call: str, name: str, is_refused: bool) -> None:
         if (call, name) in self._called:

@@ -12,9 +12,11 @@ from ._errors import InvalidError
 from ._handlers import has_yield
 from ._job import Job
 from ._records import Duration
+from ._settings import log
 from ._turn import Signal, StepOptions, Steps, Turn, checked_name
 
-_UNWIND_SECONDS = 1
+# How long a function or a branch may wait outside calls, once its turn could end.
+_PATIENCE_SECONDS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,10 +197,24 @@ async def play_async(workflow: Workflow, turn: Turn) -> None:
     try:
         running: Any = workflow.function(run)
         with _unwinding(turn):
-            result = await running
+            try:
+                result = await running
+            finally:
+                await _join_branches(turn)
     except BaseException as raised:
         error = raised
     await run._drive(turn.finish(result, error))
+
+
+async def _join_branches(turn: Turn) -> None:
+    """`gather` raises with its first branch, while the others may still have to compensate."""
+    cancellation = turn.cancellation
+    while cancellation.is_raised and not turn.is_spent and (tasks := cancellation.branches()):
+        calls = turn.calls_at_rest
+        _, pending = await asyncio.wait(tasks, timeout=_PATIENCE_SECONDS)
+        if pending and calls is not None and calls == turn.calls_at_rest:
+            log.warning("run %s no longer waits for its task %r", turn.id, pending.pop())
+            return
 
 
 @contextmanager
@@ -206,14 +222,16 @@ def _unwinding(turn: Turn) -> Iterator[None]:
     """Cancels a function that outlasts its turn, as at the `join` of a queue without its task."""
     task, loop, cancels = asyncio.current_task(), asyncio.get_running_loop(), 0
     assert task
+    timer: asyncio.TimerHandle
 
     def check(was_spent: bool) -> None:
         nonlocal timer, cancels
         if was_spent:
+            log.warning("cancelling the function of run %s, which outlasts its turn", turn.id)
             cancels += task.cancel()
-        timer = loop.call_later(_UNWIND_SECONDS, check, turn.is_spent)
+        timer = loop.call_later(_PATIENCE_SECONDS, check, turn.is_spent)
 
-    timer = loop.call_later(_UNWIND_SECONDS, check, False)
+    check(False)
     try:
         yield
     finally:
