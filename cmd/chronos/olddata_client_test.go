@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -15,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // dataClient writes and reads a data directory through the server that has it open. It sends the
@@ -56,6 +59,20 @@ func (c *dataClient) timeoutCtx() context.Context {
 	ctx, cancel := context.WithTimeout(c.t.Context(), commandTimeout)
 	c.t.Cleanup(cancel)
 	return ctx
+}
+
+// await polls check until it returns nil. There is no notification that a client could wait for.
+func (c *dataClient) await(what string, check func() error) {
+	c.t.Helper()
+	ctx, next := c.timeoutCtx(), clock.Real().NewTimer(0)
+	for err := check(); err != nil; err = check() {
+		next.Reset(20 * time.Millisecond)
+		select {
+		case <-next.C():
+		case <-ctx.Done():
+			c.t.Fatalf("timed out waiting until %s: %v", what, err)
+		}
+	}
 }
 
 // dataRecord makes a record with headers given as name, value, name, value.
@@ -147,14 +164,13 @@ func (c *dataClient) records(topic string, level kgo.IsolationLevel) (records []
 	if level == kgo.ReadCommitted() {
 		list = c.admin.ListCommittedOffsets
 	}
-	ends, err := list(c.timeoutCtx(), topic)
-	if err != nil || ends.Error() != nil {
-		c.t.Fatal(err, ends.Error())
-	}
-	starts, err := c.admin.ListStartOffsets(c.timeoutCtx(), topic)
-	if err != nil || starts.Error() != nil {
-		c.t.Fatal(err, starts.Error())
-	}
+	var ends, starts kadm.ListedOffsets
+	c.await("the offsets are listed", func() error { // A cluster may be handing over a leadership.
+		var ofEnds, ofStarts error
+		ends, ofEnds = list(c.timeoutCtx(), topic)
+		starts, ofStarts = c.admin.ListStartOffsets(c.timeoutCtx(), topic)
+		return errors.Join(ofEnds, ends.Error(), ofStarts, starts.Error())
+	})
 	left, from := map[int32]int64{}, map[int32]kgo.Offset{}
 	ends.Each(func(end kadm.ListedOffset) {
 		start, _ := starts.Lookup(topic, end.Partition)

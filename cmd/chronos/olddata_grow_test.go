@@ -166,20 +166,6 @@ func (g *grownCluster) inSync(want []int32) error {
 	return nil
 }
 
-// await polls check until it returns nil. There is no notification that a client could wait for.
-func (g *grownCluster) await(what string, check func() error) {
-	g.t.Helper()
-	ctx, next := g.timeoutCtx(), clock.Real().NewTimer(0)
-	for err := check(); err != nil; err = check() {
-		next.Reset(20 * time.Millisecond)
-		select {
-		case <-next.C():
-		case <-ctx.Done():
-			g.t.Fatalf("timed out waiting until %s: %v", what, err)
-		}
-	}
-}
-
 // awaitValues waits until read_committed consumers see each value the expected number of times. A
 // recurring value must appear at least once, and up to recurring[value] more times, because
 // occurrences during an outage may be skipped.
