@@ -189,15 +189,20 @@ func spawnCommand(t *testing.T, cmd *exec.Cmd) *serverProcess {
 	if err != nil {
 		t.Fatal(err)
 	}
+	cmd.Cancel = nil // A server lasts as long as its test, which may take longer than commandTimeout.
 	if err := r.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	context.AfterFunc(t.Context(), r.kill)
 	r.stdout = bufio.NewReader(stdout)
 	return r
 }
 
+func (r *serverProcess) kill() { _ = r.cmd.Process.Kill() } // It may already have exited.
+
 func (r *serverProcess) awaitBanner(t *testing.T) {
 	t.Helper()
+	defer time.AfterFunc(commandTimeout, r.kill).Stop()
 	var text strings.Builder
 	for {
 		line, err := r.stdout.ReadString('\n')
@@ -221,6 +226,7 @@ func (r *serverProcess) awaitBanner(t *testing.T) {
 // stop sends a signal and returns the exit code and the time that the server took to exit.
 func (r *serverProcess) stop(t *testing.T, signal os.Signal) (code int, took time.Duration) {
 	t.Helper()
+	defer time.AfterFunc(commandTimeout, r.kill).Stop()
 	began := time.Now()
 	if err := r.cmd.Process.Signal(signal); err != nil {
 		t.Fatal(err)

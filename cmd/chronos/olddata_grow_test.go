@@ -103,11 +103,10 @@ func (g *grownCluster) start(some ...int) {
 	for _, i := range some {
 		cmd := command(g.t, append([]string{g.behind.String()}, g.args[i]...)...)
 		cmd.Env = append(cmd.Env, asCommand+"=in-the-past")
-		cmd.Cancel = nil // The broker may outlive commandTimeout. The cleanup kills it.
 		r := spawnCommand(g.t, cmd)
 		g.brokers[i] = r
 		g.t.Cleanup(func() {
-			_, _ = cmd.Process.Kill(), cmd.Wait() // The process may already have exited.
+			_ = cmd.Wait() // The test's end has killed it.
 			if g.t.Failed() {
 				g.t.Logf("broker %d has logged:\n%s", i+1, r.stderr.String())
 			}
