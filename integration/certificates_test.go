@@ -21,7 +21,7 @@ import (
 
 	"software.sslmate.com/src/go-pkcs12"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // These flags size TestChainIsExactlyOnce. The defaults suit an ordinary test run; `make chain`

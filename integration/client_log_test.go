@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // TestRejectedRecordsAreLogged checks that a server with default flags logs the topic, the error

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // TestClusterLogLevel sets the level of one broker and of all, also without a quorum.

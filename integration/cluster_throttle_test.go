@@ -3,7 +3,7 @@ package integration
 import (
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // TestClusterThrottle sets rates with the command, also for a broker that is down, and refills an empty disk under a

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // puller is an HTTP worker behind a load balancer that sends each request to the next running broker.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // historian gives schedule IDs their fates in the queue "mails", and asks for their histories.

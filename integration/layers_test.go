@@ -76,7 +76,7 @@ var forbiddenDeps = map[string][]string{
 	"groups/ledger":   {"log", "log/vfs", "timer", "replication/progress"},
 	"groups/dispatch": {"log", "log/vfs", "timer", "replication/metadata", "groups"},
 
-	"integration/runoracle": {"timer/run"},
+	"integration/support/runoracle": {"timer/run"},
 }
 
 const pebble = "github.com/cockroachdb/pebble"
@@ -84,7 +84,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // purePackages contain only decision logic: they start no goroutines and take the time as an
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
-	"cmd/chronos/internal/service/record", "integration/runoracle",
+	"cmd/chronos/internal/service/record", "integration/support/runoracle",
 	"log/batch/timetext", "log/batch/offsetset", "timer/jobfloor", "replication/input", "timer/run",
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",

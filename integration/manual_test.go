@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // manualPageMax bounds how long the commands of one page may take.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // oldBackupFormats has the archives of brokers that include a backup, and that backup's format.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var updateGolden = flag.Bool("golden.update", false, "rewrite the golden files; review the changes afterwards")

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func TestAnIdleServerStopsWithoutItsDirectory(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // A released recurring record comes back with its next run, which a later page of the same bulk move finds.

@@ -19,7 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/integration/chronostest"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // exitWithSuffix prints a job's value, and exits with the number that follows its first letter.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func (q *rawQueue) alter(group, topic string, partition int32, offset int64) *kmsg.AlterShareGroupOffsetsResponse {

@@ -3,7 +3,7 @@ package integration
 import (
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // Each broker is killed in turn, so both the leaders and the coordinator change after the reset.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // runningJob is a worker whose only job has started a child process that never ends by itself.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // teams is a secure node whose users have the ACLs of the team in the manual.

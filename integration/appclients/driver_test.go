@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // A driver is a program in testdata that makes one call of its library. It has these commands:

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // Client is one library. The tests of a process share one installation of it.

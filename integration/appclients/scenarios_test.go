@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var outage = flag.Duration("appclients.outage", 0, "how long a server stays away after its worker has stopped its job")

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // A dunning program in testdata gets the code of docs/queues/workflows.md in place of its line EXAMPLE. It has the

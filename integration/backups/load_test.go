@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/seaweed"
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/seaweed"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 )
 
 var pendingCount = flag.Int("backups.pending", 20_000, "pending records in the backup of TestManyPendingRecords")

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 )
 
 var timeout = flag.Duration("backups.patience", 90*time.Second, "timeout for a command, and for progress")

@@ -18,8 +18,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 )
 
 func contextOf(w *workload.World) (context.Context, context.CancelFunc) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // The harness builds the server only once, so the binary must outlast all tests.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // idleCase describes a server that receives no records.

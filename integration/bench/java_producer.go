@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/apachekafka"
+	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
 )
 
 // runJavaProducer measures kafka-producer-perf-test with its default settings, so the result does

@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/appclients"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // BullMQ and asynq are libraries on Redis. The target is therefore a Redis server, and a driver
-// program generates the load: integration/bullmq or integration/asynq. Both have these commands,
+// program generates the load: integration/bench/bullmq or integration/bench/asynq. Both have these commands,
 // which take the address of Redis and print a driverResult:
 //
 //	enqueue  adds jobs with --payload, until it has added --jobs or --seconds have passed
@@ -30,7 +30,7 @@ import (
 // --producers is the number of concurrent enqueue calls, and --batch that of the jobs in one of
 // BullMQ's calls. --workers is the number of workers, and each runs --concurrency jobs at once.
 //
-// The rows over HTTP run integration/bullmq/chronos.js against ChronosDB. It has the command work,
+// The rows over HTTP run integration/bench/bullmq/chronos.js against ChronosDB. It has the command work,
 // and shares one more command with BullMQ's driver:
 //
 //	add      is like enqueue, but each of the --producers waits for one job at a time
@@ -117,7 +117,7 @@ func (b *bench) driver(name string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	line, err := installDriver(name, filepath.Join(root, "integration"), dir)
+	line, err := installDriver(name, filepath.Join(root, "integration", "bench"), dir)
 	if err != nil {
 		return nil, fmt.Errorf("prepare the driver of %s: %w", name, err)
 	}
@@ -125,13 +125,13 @@ func (b *bench) driver(name string) ([]string, error) {
 	return line, nil
 }
 
-// installDriver installs a driver from the directory integration in dir, and returns its command.
-func installDriver(name, integration, dir string) ([]string, error) {
-	bullMQ, engines := filepath.Join(integration, "bullmq"), filepath.Join(integration, "engines")
+// installDriver installs a driver from the directory bench in dir, and returns its command.
+func installDriver(name, bench, dir string) ([]string, error) {
+	bullMQ, engines := filepath.Join(bench, "bullmq"), filepath.Join(bench, "engines")
 	source, programs := engines, []string{"dbos.js"}
 	switch name {
 	case asynqName:
-		return []string{dir}, runTool("go", "-C", filepath.Join(integration, name), "build", "-o", dir)
+		return []string{dir}, runTool("go", "-C", filepath.Join(bench, name), "build", "-o", dir)
 	case chronosName:
 		return []string{"node", filepath.Join(dir, "chronos.js")},
 			errors.Join(appclients.Node.Install(dir), copyFiles(dir, bullMQ, "chronos.js", "load.js"))

@@ -3,7 +3,7 @@ package main
 import (
 	"path/filepath"
 
-	"github.com/chronosdb/chronosdb/integration/apachekafka"
+	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
 )
 
 // kafkaConfig removes the files of deleted topics sooner than Kafka's default, or they would fill

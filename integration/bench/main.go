@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/bench/volume"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // dropArgument, as the first argument, makes this program run the drop server.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // The names of the metrics that goals refer to.

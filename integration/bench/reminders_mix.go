@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -22,7 +22,7 @@ import (
 // times, half of them are cancelled, and a consumer gets the others. The goals that name the other
 // binary are meant for version 0.5.0.
 
-// integration/bullmq/driver.js repeats the three durations.
+// integration/bench/bullmq/driver.js repeats the three durations.
 const (
 	mixDelayMin, mixDelayMax = 3 * time.Second, 10 * time.Second
 	mixCancelAfter           = time.Second

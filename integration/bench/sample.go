@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // sample holds the records completed and the resources used during an interval.

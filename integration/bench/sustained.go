@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/bench/volume"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 const (

@@ -21,7 +21,7 @@ import (
 //	          and again. The warm-up and the measurement each take --seconds, or longer if
 //	          the callers have not yet completed three runs each
 //
-// Only integration/bullmq/chronos.js has these commands:
+// Only integration/bench/bullmq/chronos.js has these commands:
 //
 //	steps     measures runs with --jobs steps, and then one with ten times as many
 //	children  does the same with children

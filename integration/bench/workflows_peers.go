@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // preparePostgres makes t a PostgreSQL with its defaults, which sync each commit.

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func (h home) restore(s *harness.Server) {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var bootstrap = flag.String("clients.bootstrap", "",

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var grep = flag.String("console.grep", "", "run only the specs whose file or title matches this `regexp`")

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/appclients"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 const (

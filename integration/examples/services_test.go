@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func TestServicesAreShort(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/history"
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/history"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 )
 
 // This file has the scenarios with duplicate, late and reordered requests. They use raw protocol

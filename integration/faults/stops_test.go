@@ -20,9 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/history"
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/history"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/apachekafka"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/apachekafka"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 const password = "everybody's password"

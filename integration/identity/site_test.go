@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/integration/support/idoracle"
 )
 
 // This file has an application whose two instances declare the same recurring records at each start. A series lasts

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/integration/support/idoracle"
 )
 
 // This file makes sure that the features do something. One that never changes an outcome cannot reveal a fault.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/appclients"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var (

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/integration/support/idoracle"
 )
 
 type object map[string]any

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/integration/support/idoracle"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/integration/support/idoracle"
 )
 
 // This file mixes plain records with those that a transaction or a pause holds, although they are due at once.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/integration/support/idoracle"
 )
 
 // This file begins new passes through the topic in the middle of the load, and of its faults. By then, many jobs have

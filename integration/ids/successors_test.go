@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/integration/support/idoracle"
 )
 
 // This file lets a running job send its own successor, so that the replacement certainly finds it running.

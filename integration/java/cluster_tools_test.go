@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // noticeMax bounds the wait until all brokers report that a broker went down or came back.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // programMax bounds the build, with its downloads, and one run of a program. A program ends by

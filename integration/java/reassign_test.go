@@ -8,8 +8,8 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/apachekafka"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var againstKafka = flag.Bool("java.kafka", false,

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // imageUser is the user and the group of the Dockerfile.

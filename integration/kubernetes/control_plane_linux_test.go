@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 const kubeconfig = `{"apiVersion": "v1", "kind": "Config", "current-context": "test",

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // reconnectBackoff is the delay before a rejected client reconnects. Kafka clients back off from 50

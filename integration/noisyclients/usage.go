@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // usage holds cumulative CPU times.

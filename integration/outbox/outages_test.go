@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var outage = flag.Duration("outbox.outage", time.Minute, "how long the database and the server are away")

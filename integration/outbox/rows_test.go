@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func TestRowsArriveInTheOrderOfTheirCommits(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/links"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // manualLine returns the first line of docs/start/install.md that begins with start, ignoring

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // Timeouts. Builds are slow, because they compile the server with other settings than the tests do.

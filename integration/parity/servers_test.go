@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/apachekafka"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var record = flag.Bool("parity.record", false, "run the scenarios against Apache Kafka, and record its verdicts")

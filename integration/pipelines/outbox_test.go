@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // quickConnect shortens the worker's start. The default also scans every class for plugins.

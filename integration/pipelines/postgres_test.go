@@ -3,7 +3,7 @@ package pipelines
 import (
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/postgres"
+	"github.com/chronosdb/chronosdb/integration/support/postgres"
 )
 
 // database is a temporary PostgreSQL server with the database shop.

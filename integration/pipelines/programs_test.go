@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/apachekafka"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // stepMax bounds each wait. Only a broken pipeline reaches it, even on a busy machine.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/operator"
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/operator"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 

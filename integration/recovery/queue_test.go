@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/integration/operator"
+	"github.com/chronosdb/chronosdb/integration/support/operator"
 )
 
 // This file has the queue of a site. Each round leaves a finished, a dead, a waiting and a ready job.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/runoracle"
+	"github.com/chronosdb/chronosdb/integration/support/runoracle"
 )
 
 // TestLargeDataReachesItsHome has data that would exceed the limit of a value if a broker escaped it

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/runoracle"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/runoracle"
 )
 
 // purgedMin makes it all but certain that a purge drops a job of a current turn.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/runoracle"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/runoracle"
 )
 
 const (

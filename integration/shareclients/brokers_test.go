@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/chronosdb/chronosdb/integration/appclients"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var withAll = flag.Bool("shareclients.all", false, "also run older clients, and kill brokers, as make clients does")

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // newestJava is the client that ../java/pom.xml builds with; its profile "older" has the others.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/schedulemodel"
+	"github.com/chronosdb/chronosdb/integration/support/schedulemodel"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/schedulemodel"
+	"github.com/chronosdb/chronosdb/integration/support/schedulemodel"
 )
 
 const day = 24 * time.Hour

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/chronosdb/chronosdb/integration/schedulemodel"
+	"github.com/chronosdb/chronosdb/integration/support/schedulemodel"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/schedulemodel"
+	"github.com/chronosdb/chronosdb/integration/support/schedulemodel"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"

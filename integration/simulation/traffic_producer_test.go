@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/oracle"
+	"github.com/chronosdb/chronosdb/integration/support/oracle"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"

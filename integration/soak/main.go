@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // serverArgs make retention run often enough to take effect during a soak test. The cache is

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/integration/history"
+	"github.com/chronosdb/chronosdb/integration/support/history"
 )
 
 // In topics with scheduled records, one record in scheduledEvery has a delay of up to delayMax.

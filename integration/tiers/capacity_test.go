@@ -14,11 +14,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/apachekafka"
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/history"
-	"github.com/chronosdb/chronosdb/integration/seaweed"
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/history"
+	"github.com/chronosdb/chronosdb/integration/support/seaweed"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 )
 
 // diskBytes is also the cluster's capacity, because each broker has every partition.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/seaweed"
-	"github.com/chronosdb/chronosdb/integration/workload"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/seaweed"
+	"github.com/chronosdb/chronosdb/integration/support/workload"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 

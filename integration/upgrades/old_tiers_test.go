@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
-	"github.com/chronosdb/chronosdb/integration/operator"
+	"github.com/chronosdb/chronosdb/integration/support/operator"
 )
 
 var oldTiersCommit = flag.String("oldtiers.commit", "", "the commit whose server TestWriteOldTiers runs")

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // A leader of 0.6.0 cannot keep a change to its preview. Upgraded brokers can, also at level 6.

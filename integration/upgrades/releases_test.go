@@ -3,7 +3,7 @@ package upgrades
 import (
 	"testing"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

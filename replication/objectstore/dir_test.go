@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The checks that all stores share are in integration/seaweed.
+// The checks that all stores share are in integration/support/seaweed.
 
 func must(t *testing.T, err error) {
 	t.Helper()

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // kafkajsProgram takes the topic, the token and the manual's settings.

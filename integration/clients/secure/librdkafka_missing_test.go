@@ -2,7 +2,7 @@
 
 package secure
 
-import "github.com/chronosdb/chronosdb/integration/harness"
+import "github.com/chronosdb/chronosdb/integration/support/harness"
 
 func librdkafkaRoundTrip(l *login) []string {
 	harness.Missing(l, "librdkafka needs a C compiler")

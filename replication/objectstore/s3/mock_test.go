@@ -20,7 +20,7 @@ import (
 )
 
 // These tests cover the behavior of Amazon S3 that SeaweedFS does not show. The tests against a real
-// server are in integration/seaweed.
+// server are in integration/support/seaweed.
 
 const mockPageKeys = 2
 

@@ -20,7 +20,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Runs producers and consumers for the workload. integration/workload/drivers has the protocol. */
+/** Runs producers and consumers for the workload. integration/support/workload/drivers has the protocol. */
 public final class Driver {
     private static final Duration POLL = Duration.ofMillis(500);
 
