@@ -33,7 +33,7 @@ var joinErrors = map[string]struct {
 	}, ErrInconsistentGroupProtocol},
 	"unknown member": {func(r *JoinRequest) { r.MemberID = "nobody" }, ErrUnknownMember},
 	"unknown instance": {func(r *JoinRequest) {
-		r.MemberID, r.InstanceID = "x", ptr("i")
+		r.MemberID, r.InstanceID = "x", new("i")
 	}, ErrUnknownMember},
 	"new group, an id": {func(r *JoinRequest) {
 		r.GroupID, r.MemberID = "other", "x"
@@ -45,7 +45,7 @@ var joinErrors = map[string]struct {
 		r.Protocols[0].Metadata = make([]byte, MemberBytesMaxDefault)
 	}, ErrLimit},
 	"long instance": {func(r *JoinRequest) {
-		r.InstanceID = ptr(strings.Repeat("i", 250))
+		r.InstanceID = new(strings.Repeat("i", 250))
 	}, ErrLimit},
 	"long protocol name": {func(r *JoinRequest) {
 		r.Protocols[0].Name = strings.Repeat("p", 40000)
@@ -202,7 +202,7 @@ func TestVote(t *testing.T) {
 				for _, protocols := range tt.members {
 					r := joinRequest("g", "")
 					r.Protocols = nil
-					for _, p := range strings.Fields(protocols) {
+					for p := range strings.FieldsSeq(protocols) {
 						r.Protocols = append(r.Protocols, Protocol{Name: p, Metadata: []byte(p)})
 					}
 					calls = append(calls, w.join(r))

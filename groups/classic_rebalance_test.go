@@ -135,17 +135,17 @@ func TestSyncErrors(t *testing.T) {
 	}{
 		"good": {func(*SyncRequest) {}, nil},
 		"good, with names": {func(r *SyncRequest) {
-			r.ProtocolType, r.Protocol = ptr("consumer"), ptr("range")
+			r.ProtocolType, r.Protocol = new("consumer"), new("range")
 		}, nil},
 		"no group id":    {func(r *SyncRequest) { r.GroupID = "" }, ErrInvalidGroupID},
 		"no group":       {func(r *SyncRequest) { r.GroupID = "x" }, ErrUnknownMember},
 		"unknown member": {func(r *SyncRequest) { r.MemberID = "x" }, ErrUnknownMember},
 		"old generation": {func(r *SyncRequest) { r.Generation-- }, ErrIllegalGeneration},
 		"other protocol": {func(r *SyncRequest) {
-			r.Protocol = ptr("x")
+			r.Protocol = new("x")
 		}, ErrInconsistentGroupProtocol},
 		"other type": {func(r *SyncRequest) {
-			r.ProtocolType = ptr("x")
+			r.ProtocolType = new("x")
 		}, ErrInconsistentGroupProtocol},
 		"big assignment": {func(r *SyncRequest) {
 			r.Assignments = []Assignment{{"m", make([]byte, MemberBytesMaxDefault+1)}}
@@ -373,8 +373,8 @@ func TestLeave(t *testing.T) {
 		r = w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
 			{MemberID: "x"},
 			{MemberID: members[0].MemberID},
-			{InstanceID: ptr("i")},
-			{MemberID: members[1].MemberID, InstanceID: ptr("i")},
+			{InstanceID: new("i")},
+			{MemberID: members[1].MemberID, InstanceID: new("i")},
 		}}).Get()
 		wantErr(t, r.Err, nil)
 		want := []error{ErrUnknownMember, nil, ErrUnknownMember, ErrUnknownMember}

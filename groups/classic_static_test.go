@@ -22,7 +22,7 @@ func staticGroup(w *harness, n int) []JoinResponse {
 
 func staticJoin(i int) JoinRequest {
 	r := joinRequest("g", "")
-	r.InstanceID = ptr("i" + string(rune('0'+i)))
+	r.InstanceID = new("i" + string(rune('0'+i)))
 	r.RequireKnownMember = true // has no meaning for static members
 	return r
 }
@@ -116,7 +116,7 @@ func TestStaticMemberComesBackChanged(t *testing.T) {
 		c.WantParked()
 		wantErr(t, w.heartbeat("g", members[0]), ErrRebalanceInProgress)
 		lead := joinRequest("g", members[0].MemberID)
-		lead.InstanceID = ptr("i0")
+		lead.InstanceID = new("i0")
 		w.join(lead)
 		if got := c.Get(); got.Err != nil || got.Generation != 2 {
 			t.Fatalf("got %+v", got)
@@ -131,14 +131,14 @@ func TestStaticMemberComesBackDuringAssignment(t *testing.T) {
 		w.Advance(6 * time.Second)
 		lead := a.Get()
 		old := w.sync(SyncRequest{
-			GroupID: "g", MemberID: b.Get().MemberID, Generation: 1, InstanceID: ptr("i1"),
+			GroupID: "g", MemberID: b.Get().MemberID, Generation: 1, InstanceID: new("i1"),
 		})
 		c := w.join(staticJoin(1))
 		wantErr(t, old.Get().Err, ErrFencedInstanceID)
 		c.WantParked()
 		w.wantState("g", PreparingRebalance)
 		r := joinRequest("g", lead.MemberID)
-		r.InstanceID = ptr("i0")
+		r.InstanceID = new("i0")
 		w.join(r)
 		if got := c.Get(); got.Err != nil || got.Generation != 2 {
 			t.Fatalf("got %+v", got)
@@ -170,7 +170,7 @@ func TestStaticMemberKeepsItsPlaceInARebalance(t *testing.T) {
 		lead := a.Get()
 		w.syncAll("g", []JoinResponse{lead, b.Get()})
 		r := joinRequest("g", lead.MemberID)
-		r.InstanceID = ptr("i0")
+		r.InstanceID = new("i0")
 		c := w.join(r)
 		w.Advance(rebalance)
 		got := c.Get()
@@ -230,7 +230,7 @@ func TestLeaveByInstance(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		staticGroup(w, 2)
 		r := w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
-			{InstanceID: ptr("i1")}, {InstanceID: ptr("i1")},
+			{InstanceID: new("i1")}, {InstanceID: new("i1")},
 		}}).Get()
 		wantErr(t, r.Members[0].Err, nil)
 		wantErr(t, r.Members[1].Err, ErrUnknownMember)

@@ -10,7 +10,7 @@ import (
 // guarded wraps the clock in a clock guard, as the server does. The guard distrusts the clock after
 // a forward jump of more than a minute.
 func guarded(o *Options) {
-	o.Clock = clock.NewGuard(o.Clock, clock.GuardOptions{Limits: clock.Limits{Jump: time.Minute}})
+	o.Clock = clock.NewGuard(o.Clock, clock.GuardOptions{Jump: time.Minute})
 }
 
 // Offsets are kept for their retention time, whether they were committed before or during a clock

@@ -81,7 +81,7 @@ func TestConsumerGroup(t *testing.T) {
 
 		w.Restart()
 		wantErr(t, w.beat("g", "a", a.MemberEpoch).Get().Err, nil)
-		f := FetchRequest{GroupID: "g", MemberID: ptr("a"), MemberEpoch: a.MemberEpoch}
+		f := FetchRequest{GroupID: "g", MemberID: new("a"), MemberEpoch: a.MemberEpoch}
 		if got := w.C.Fetch(f); got.Err != nil || len(got.Topics) != 1 {
 			t.Errorf("got %+v", got)
 		}
@@ -269,7 +269,7 @@ func TestSlowRegexDoesNotBlockShard(t *testing.T) {
 		o.Topics = func() consumer.Topics { return topics }
 	}, func(w *harness) {
 		r := consumerBeat("a", consumer.JoinEpoch)
-		r.TopicNames, r.TopicRegex = nil, ptr("ord.*")
+		r.TopicNames, r.TopicRegex = nil, new("ord.*")
 		a := coordinatortest.NewResponse[consumer.HeartbeatResponse](t)
 		// The goroutine exits after the topics are matched. The test waits for its response.
 		go func() { w.C.ConsumerHeartbeat("g", r, a.Reply) }()

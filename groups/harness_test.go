@@ -202,5 +202,3 @@ func (w *harness) heartbeat(group string, m JoinResponse) error {
 		GroupID: group, MemberID: m.MemberID, Generation: m.Generation,
 	})
 }
-
-func ptr[T any](v T) *T { return &v }

@@ -2,10 +2,9 @@ package groups
 
 import (
 	"bytes"
-	"crypto/rand"
-	"encoding/hex"
 	"strings"
 	"time"
+	"uuid"
 )
 
 // member is a member of a classic group. The shard's lock guards it.
@@ -91,14 +90,8 @@ func cloneProtocols(protocols []Protocol) []Protocol {
 // newMemberID returns the truncated prefix followed by a random UUID. The ID must be unguessable,
 // because any client that knows it can act as the member.
 func newMemberID(prefix string) string {
-	var u [16]byte
-	_, _ = rand.Read(u[:]) // never fails: crypto/rand ends the process instead
-	u[6] = u[6]&0x0f | 0x40
-	u[8] = u[8]&0x3f | 0x80
-	text := hex.EncodeToString(u[:])
 	if len(prefix) > memberIDPrefixBytesMax {
 		prefix = strings.ToValidUTF8(prefix[:memberIDPrefixBytesMax], "")
 	}
-	return prefix + "-" + strings.Join(
-		[]string{text[:8], text[8:12], text[12:16], text[16:20], text[20:]}, "-")
+	return prefix + "-" + uuid.NewV4().String()
 }

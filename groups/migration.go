@@ -45,11 +45,9 @@ func (g *group) planUpgrade(
 	members := make([]consumer.ClassicMember, len(g.members))
 	for i, m := range g.members {
 		members[i] = consumer.ClassicMember{
-			ClassicJoin: consumer.ClassicJoin{
-				MemberID: m.id, InstanceID: m.instanceID, Session: m.session, Rebalance: m.rebalance,
-				Protocols: consumerProtocols(m.protocols),
-				ClientID:  m.clientID, ClientHost: m.clientHost,
-			},
+			MemberID: m.id, InstanceID: m.instanceID, Session: m.session, Rebalance: m.rebalance,
+			Protocols: consumerProtocols(m.protocols),
+			ClientID:  m.clientID, ClientHost: m.clientHost,
 			Assignment: m.assignment,
 		}
 	}

@@ -114,7 +114,7 @@ func newModel(w *harness, seed uint64) *model {
 	for i := range 8 {
 		a := &actor{group: fmt.Sprint("g", i%2), gen: -1}
 		if i%4 == 3 {
-			a.instance = ptr(fmt.Sprint("i", i))
+			a.instance = new(fmt.Sprint("i", i))
 		}
 		m.actors = append(m.actors, a)
 	}

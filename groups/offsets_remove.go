@@ -118,14 +118,14 @@ func (g *group) offsetTombstones(keys []topicPartition) []tombstone {
 	all := make([]tombstone, 0, len(keys)+1)
 	for _, k := range keys {
 		all = append(all, tombstone{
-			Record: coordinator.Record{Key: offsetKey(g.id, k)}, offset: k, isOffset: true,
+			Key: offsetKey(g.id, k), offset: k, isOffset: true,
 		})
 	}
 	return all
 }
 
 func groupTombstone(id string, now clock.UnixMs) tombstone {
-	return tombstone{Record: coordinator.Record{Key: metadataKey(id), Timestamp: now}}
+	return tombstone{Key: metadataKey(id), Timestamp: now}
 }
 
 // storeTombstones writes tombstones and removes each offset once its tombstone is durable. The

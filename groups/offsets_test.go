@@ -106,7 +106,7 @@ var commitErrors = map[string]struct {
 		r.MemberID = "x"
 	}, ErrUnknownMember},
 	"unknown instance": {stableGroup, func(r *CommitRequest) {
-		r.InstanceID = ptr("i")
+		r.InstanceID = new("i")
 	}, ErrUnknownMember},
 	"members join":             {preparingGroup, unchanged, nil},
 	"assignment on its way":    {completingGroup, unchanged, ErrRebalanceInProgress},

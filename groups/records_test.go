@@ -64,7 +64,7 @@ func TestRecordBytes(t *testing.T) {
 func TestMetadataRecord(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		r := joinRequest("g", "")
-		r.InstanceID = ptr("inst")
+		r.InstanceID = new("inst")
 		r.RebalanceTimeout = 40 * time.Second
 		c := w.join(r)
 		w.Advance(3 * time.Second)

@@ -56,8 +56,8 @@ type PositionReader struct {
 // NewPositionReader returns a reader for the topic with the given name and ID.
 func NewPositionReader(topic string, id TopicID) *PositionReader {
 	return &PositionReader{
-		replayer: replayer{env: &env{}, groups: map[string]*group{}, open: openTransactions{}},
-		topic:    topic, id: id,
+		env: &env{}, groups: map[string]*group{}, open: openTransactions{},
+		topic: topic, id: id,
 	}
 }
 

@@ -241,7 +241,7 @@ func TestShareMembersKeepTheirPartitionsInARestart(t *testing.T) {
 func TestShareMembersOutliveARestart(t *testing.T) {
 	withShareHarness(t, nil, func(w *shareHarness) {
 		r := share.HeartbeatRequest{
-			MemberID: "a", RackID: ptr("north"), TopicNames: []string{"orders", "jobs"}, ClientID: "c", ClientHost: "/h",
+			MemberID: "a", RackID: new("north"), TopicNames: []string{"orders", "jobs"}, ClientID: "c", ClientHost: "/h",
 		}
 		c := coordinatortest.NewResponse[share.HeartbeatResponse](t)
 		w.C.ShareHeartbeat("g", r, c.Reply)

@@ -102,7 +102,7 @@ func TestTxnCommitIsChecked(t *testing.T) {
 		"old generation":         {stableGroup, func(r *TxnCommitRequest) { r.Generation = 0 }, ErrIllegalGeneration},
 		"id without generation":  {stableGroup, func(r *TxnCommitRequest) { r.Generation = -1 }, ErrIllegalGeneration},
 		"stranger":               {stableGroup, func(r *TxnCommitRequest) { r.MemberID = "x" }, ErrUnknownMember},
-		"unknown instance":       {stableGroup, func(r *TxnCommitRequest) { r.InstanceID = ptr("i") }, ErrUnknownMember},
+		"unknown instance":       {stableGroup, func(r *TxnCommitRequest) { r.InstanceID = new("i") }, ErrUnknownMember},
 		"member that is gone":    {emptyGroup, func(*TxnCommitRequest) {}, ErrUnknownMember},
 		"anonymous, empty group": {emptyGroup, func(r *TxnCommitRequest) { r.MemberID, r.Generation = "", -1 }, nil},
 	} {

@@ -148,8 +148,8 @@ func TestCommittedOffsetsAreCompacted(t *testing.T) {
 	}
 	commit(0, 7)
 	set := []kadm.AlterConfig{
-		{Name: "internal.segment.bytes", Value: kadm.StringPtr("16384")},
-		{Name: "min.cleanable.dirty.ratio", Value: kadm.StringPtr("0.01")},
+		{Name: "internal.segment.bytes", Value: new("16384")},
+		{Name: "min.cleanable.dirty.ratio", Value: new("0.01")},
 	}
 	altered, err := admin.AlterTopicConfigs(testContext(t), set, "__consumer_offsets")
 	if err != nil || altered[0].Err != nil {

@@ -29,7 +29,7 @@ func TestKcatPassesHeadersOn(t *testing.T) {
 			}
 			line, headers, _ := strings.Cut(strings.TrimSpace(read(lines, "%s\t%h\n")), "\t")
 			args := []string{"-P", "-t", words, "-z", codec.name}
-			for _, h := range strings.Split(headers, ",") {
+			for h := range strings.SplitSeq(headers, ",") {
 				args = append(args, "-H", h)
 			}
 			harness.Kcat(t, addr, strings.ReplaceAll(line, " ", "\n")+"\n", args...)

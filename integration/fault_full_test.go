@@ -78,7 +78,7 @@ type filler struct {
 // send produces one batch and returns the error code. Every other batch has a due time in the past.
 func (f *filler) send() int16 {
 	f.t.Helper()
-	w := history.Write{Key: history.Key{Number: f.sent}}
+	w := history.Write{Number: f.sent}
 	f.sent++
 	value := string(valueOf(w, strings.Repeat("x", fullValueBytes)))
 	record := harness.Record(value)

@@ -120,7 +120,7 @@ func (l *steadyLoad) round(ctx context.Context, c *kgo.Client, producer int) err
 	var records []*kgo.Record
 	for i := range steadyRecords {
 		r := &kgo.Record{Partition: int32(producer / 2)}
-		w := history.Write{Key: history.Key{Producer: producer, Number: len(writes)}, Partition: r.Partition}
+		w := history.Write{Producer: producer, Number: len(writes), Partition: r.Partition}
 		if i%2 == 1 {
 			w.DueMs = now.Add(steadyDelay).UnixMilli()
 			r.Headers = []kgo.RecordHeader{{Key: headerTs, Value: fmt.Append(nil, w.DueMs)}}

@@ -121,7 +121,7 @@ func (to *faultLoad) write(ctx context.Context, cl *kgo.Client, id int) {
 		default:
 		}
 		w := history.Write{
-			Key:       history.Key{Producer: id, Number: number},
+			Producer: id, Number: number,
 			Partition: int32(number % failPartitions),
 		}
 		sent, promise := time.Now(), to.acks.promise(w)

@@ -94,7 +94,7 @@ func (d dueWriter) schedule(ctx context.Context, t *testing.T, dues []int64) []h
 	var acks ackTracker
 	for i, due := range dues {
 		w := history.Write{
-			Key:       history.Key{Producer: d.producer, Number: i},
+			Producer: d.producer, Number: i,
 			Partition: int32(i % duePartitions), DueMs: due,
 		}
 		cl.Produce(ctx, &kgo.Record{

@@ -112,7 +112,7 @@ func (to *writeLoad) write(ctx context.Context, cl *kgo.Client, id int) {
 	padding := strings.Repeat("x", style.valueSize)
 	for number := 0; !to.stop.Load() && ctx.Err() == nil; number++ {
 		w := history.Write{
-			Key:       history.Key{Producer: id, Number: number},
+			Producer: id, Number: number,
 			Partition: int32(number % writePartitions),
 		}
 		r := &kgo.Record{Partition: w.Partition, Value: valueOf(w, padding)}

@@ -126,7 +126,7 @@ func (p *retryingProducer) run(ctx context.Context, to *writeLoad) {
 		var group []history.Write
 		for range 1 + p.rng.IntN(idGroupMax) {
 			group = append(group, history.Write{
-				Key: history.Key{Producer: p.id, Number: p.next}, Partition: int32(p.next % idPartitions),
+				Producer: p.id, Number: p.next, Partition: int32(p.next % idPartitions),
 			})
 			p.next++
 		}

@@ -15,7 +15,7 @@ func (c aclCluster) testQueues() {
 	for i, s := range c.Brokers {
 		topic := fmt.Sprint("made-", i)
 		create := fmt.Sprintf(`POST /v1/queues {"name":%q,"group":"makers-%d","ordered":true,"partitions":6}`, topic, i)
-		for _, permission := range strings.Split(fmt.Sprintf("Read group makers-%d,AlterConfigs group makers-%[1]d,"+
+		for permission := range strings.SplitSeq(fmt.Sprintf("Read group makers-%d,AlterConfigs group makers-%[1]d,"+
 			"Create topic T,DescribeConfigs topic T,Create topic dlq.T,DescribeConfigs topic dlq.T,"+
 			"Write topic dlq.T,Read topic T", i), ",") {
 			if i == 0 {

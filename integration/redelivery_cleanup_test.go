@@ -44,8 +44,8 @@ var cleanupMethods = []struct {
 	{
 		name:    "retention",
 		configs: []string{"retention.ms", "-1"},
-		begin:   []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("1")}},
-		end:     []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("-1")}},
+		begin:   []kadm.AlterConfig{{Name: "retention.ms", Value: new("1")}},
+		end:     []kadm.AlterConfig{{Name: "retention.ms", Value: new("-1")}},
 	},
 	{
 		name: "compaction",
@@ -53,9 +53,9 @@ var cleanupMethods = []struct {
 			"cleanup.policy", "compact", "min.cleanable.dirty.ratio", "0.001",
 			"min.compaction.lag.ms", "9000000000000000",
 		},
-		begin: []kadm.AlterConfig{{Name: "min.compaction.lag.ms", Value: kadm.StringPtr("0")}},
+		begin: []kadm.AlterConfig{{Name: "min.compaction.lag.ms", Value: new("0")}},
 		end: []kadm.AlterConfig{
-			{Name: "min.compaction.lag.ms", Value: kadm.StringPtr("9000000000000000")},
+			{Name: "min.compaction.lag.ms", Value: new("9000000000000000")},
 		},
 	},
 }

@@ -259,7 +259,7 @@ func (s *Server) applyAdmission(c, victim *conn, refusal error) {
 		s.metrics.refusedConnections.Add(1)
 		s.clients.Report(clientlog.Event{
 			Level: zapcore.WarnLevel, Message: "connection refused", Resource: clientlog.NoResource,
-			Client: clientlog.Client{Address: c.host}, Cause: refusal.Error(),
+			Address: c.host, Cause: refusal.Error(),
 		})
 	} else if victim != nil {
 		s.evict(victim, fmt.Sprintf("the limit of %d connections is reached (--max-connections)",

@@ -20,7 +20,7 @@ func bulky() kmsg.Request {
 	r.Version = 9
 	for range 60 {
 		t := kmsg.NewMetadataRequestTopic()
-		t.Topic = kmsg.StringPtr(strings.Repeat("x", 1000))
+		t.Topic = new(strings.Repeat("x", 1000))
 		r.Topics = append(r.Topics, t)
 	}
 	return r

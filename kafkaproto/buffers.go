@@ -91,8 +91,8 @@ func (p *bufferPool) takeIdle(size int) []byte {
 	p.large.Lock()
 	defer p.large.Unlock()
 	idle := p.large.idle
-	for i := len(idle) - 1; i >= 0; i-- {
-		if b := idle[i]; cap(b) == size {
+	for i, b := range slices.Backward(idle) {
+		if cap(b) == size {
 			p.large.idle = slices.Delete(idle, i, i+1)
 			p.large.bytes -= cap(b)
 			return b

@@ -225,7 +225,7 @@ func (c *conn) report(err error) {
 func (c *conn) logClosed(level zapcore.Level, err error) {
 	e := clientlog.Event{
 		Level: level, Message: "connection closed", Resource: clientlog.NoResource,
-		Client: clientlog.Client{Address: c.host}, Cause: err.Error(),
+		Address: c.host, Cause: err.Error(),
 	}
 	e.ID, e.API = c.senderOf(err)
 	c.s.clients.Report(e)

@@ -60,7 +60,7 @@ func metadataOf(name string) *kmsg.MetadataRequest {
 	r := kmsg.NewPtrMetadataRequest()
 	r.Version, r.AllowAutoTopicCreation = 12, true
 	topic := kmsg.NewMetadataRequestTopic()
-	topic.Topic = kmsg.StringPtr(name)
+	topic.Topic = new(name)
 	r.Topics = append(r.Topics, topic)
 	return r
 }

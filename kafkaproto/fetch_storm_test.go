@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"runtime"
@@ -367,9 +368,7 @@ func (f *stormFetcher) handleResponse(r *kmsg.FetchRequest, out *kmsg.FetchRespo
 		return
 	}
 	f.inSession = map[stormPartition]int64{}
-	for tp, next := range f.next {
-		f.inSession[tp] = next
-	}
+	maps.Copy(f.inSession, f.next)
 	f.id = out.SessionID
 	switch {
 	case f.id == 0 || f.version < 7:

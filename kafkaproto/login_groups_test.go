@@ -23,7 +23,7 @@ func TestNewTokenReplacesGroups(t *testing.T) {
 	banned.Principal, banned.Permission = "Group:banned", acl.Deny
 	issuer, set := authtest.NewIssuer(t), acl.NewSet(team, banned)
 	authorizer := authz.New(authz.Options{Mode: authz.Enforce, ACLs: func() acl.Set { return set }})
-	p := newSecured(t, secureOptions{Options: Options{Authorizer: authorizer}, oauth: issuer.OAuth()}).connectSASL()
+	p := newSecured(t, secureOptions{Authorizer: authorizer, oauth: issuer.OAuth()}).connectSASL()
 	for _, groups := range []string{"team", "", "team", "team banned", "other team"} {
 		token := issuer.Token("app", time.Now().Add(time.Hour), strings.Fields(groups)...)
 		if code := p.authenticate(oauth.Auth{Token: token}.AsMechanism()).ErrorCode; code != 0 {

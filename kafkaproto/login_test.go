@@ -311,7 +311,7 @@ func TestTokenLimitsSession(t *testing.T) {
 	bearer := func(from *authtest.Issuer, validFor time.Duration) sasl.Mechanism {
 		return oauth.Auth{Token: from.Token("app", time.Now().Add(validFor))}.AsMechanism()
 	}
-	s := newSecured(t, secureOptions{Options: Options{MaxReauth: 2 * time.Hour}, oauth: issuer.OAuth()})
+	s := newSecured(t, secureOptions{MaxReauth: 2 * time.Hour, oauth: issuer.OAuth()})
 	p := s.connectSASL()
 	for _, validFor := range []time.Duration{time.Hour, 3 * time.Hour} {
 		got := time.Duration(p.authenticate(bearer(issuer, validFor)).SessionLifetimeMillis) * time.Millisecond

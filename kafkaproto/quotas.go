@@ -68,7 +68,7 @@ func (c *conn) exceedsConnectionRate() bool {
 	c.s.metrics.refusedConnections.Add(1)
 	c.s.clients.Report(clientlog.Event{
 		Level: zapcore.InfoLevel, Message: "connection refused", Resource: clientlog.NoResource,
-		Client: clientlog.Client{Address: c.host},
+		Address: c.host,
 		Cause: fmt.Sprintf("throttled: this address exceeded its connection rate quota; retry in %v",
 			wait.Round(time.Millisecond)),
 	})

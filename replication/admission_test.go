@@ -31,7 +31,7 @@ func startWithConfigs(t *testing.T, configs ...string) *node {
 func (n *node) stage(values ...string) error {
 	var recs []rec
 	for _, v := range values {
-		recs = append(recs, rec{v, at(60_000)})
+		recs = append(recs, rec{v, new(60_000)})
 	}
 	_, err := n.try(n.batch(-1, -1, recs...), nil)
 	return err
@@ -72,7 +72,7 @@ func TestMaxPendingIsEnforced(t *testing.T) {
 	if err := n.PauseTopic(context.Background(), "t", true); err != nil {
 		t.Fatal(err)
 	}
-	_, err := n.try(n.batch(-1, -1, rec{"due", at(0)}), nil)
+	_, err := n.try(n.batch(-1, -1, rec{"due", new(0)}), nil)
 	want(err, partition.ErrTooManyPending) // During a pause, a due-now record stays pending.
 	most := strconv.FormatInt(math.MaxInt64, 10)
 	if err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigScheduleMaxPending: &most}); err != nil {

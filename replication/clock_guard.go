@@ -23,8 +23,8 @@ const clockName = "clock"
 // state file is treated as missing, so the system clock is trusted as in a new directory.
 func (m *Manager) guardClock() error {
 	o := clock.GuardOptions{
-		Limits: clock.Limits{Jump: m.o.MaxClockJump, Downtime: m.o.MaxDowntime},
-		Boot:   m.o.BootID, OnChange: m.clockChanged,
+		Jump: m.o.MaxClockJump, Downtime: m.o.MaxDowntime,
+		Boot: m.o.BootID, OnChange: m.clockChanged,
 	}
 	path := m.clockPath()
 	data, err := m.o.FS.ReadFile(path)

@@ -102,7 +102,7 @@ func (n *guardedNode) delay(value string, d time.Duration) {
 
 func TestAClockThatJumpsAheadDeliversNothing(t *testing.T) {
 	n := startGuarded(t)
-	n.append(n.batch(-1, -1, rec{"soon", at(30_000)}, rec{"hour", at(3_600_000)}, rec{"day", at(86_400_000)}))
+	n.append(n.batch(-1, -1, rec{"soon", new(30_000)}, rec{"hour", new(3_600_000)}, rec{"day", new(86_400_000)}))
 	n.idle()
 	n.advance(30 * time.Second)
 	n.wantValues("soon")
@@ -271,7 +271,7 @@ func TestAStartFarFromTheNewestTime(t *testing.T) {
 		t.Run(c.downtime.String(), func(t *testing.T) {
 			n := startGuarded(t)
 			n.put("old", "", "")
-			n.append(n.batch(-1, -1, rec{"tomorrow", at(int(day / time.Millisecond))}))
+			n.append(n.batch(-1, -1, rec{"tomorrow", new(int(day / time.Millisecond))}))
 			n.idle()
 			if err := n.Manager.Close(); err != nil {
 				t.Fatal(err)

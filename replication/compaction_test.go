@@ -253,9 +253,9 @@ func TestCompactedDeliveriesStayDelivered(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
 	for i := range 20 {
-		n.append(n.keyedFrom(-1, -1, fmt.Sprint("k", i%2), "due"+filler, at(i)))
+		n.append(n.keyedFrom(-1, -1, fmt.Sprint("k", i%2), "due"+filler, new(i)))
 	}
-	n.append(n.keyedFrom(-1, -1, "k9", "pending", at(100_000)))
+	n.append(n.keyedFrom(-1, -1, "k9", "pending", new(100_000)))
 	for range 20 {
 		n.clock.Advance(time.Millisecond)
 		n.idle()

@@ -96,7 +96,7 @@ func TestCompactedTopicRequiresKeys(t *testing.T) {
 			}
 		}
 		// A scheduled record is checked when it is produced, not when it is delivered.
-		if _, err := n.try(n.batch(5, 0, rec{"later", at(1000)}), nil); !errors.Is(err, validator.ErrKeyless) {
+		if _, err := n.try(n.batch(5, 0, rec{"later", new(1000)}), nil); !errors.Is(err, validator.ErrKeyless) {
 			t.Fatalf("a scheduled record without a key gave %v", err)
 		}
 		if _, err := n.try(n.keyed("a", "b"), nil); err != nil {
@@ -124,7 +124,7 @@ func TestKeylessRecordsAreBounded(t *testing.T) {
 // topic becomes compacted.
 func TestPendingOutlivesCompaction(t *testing.T) {
 	n := startNode(t)
-	n.append(n.batch(5, 0, rec{"later", at(1000)}))
+	n.append(n.batch(5, 0, rec{"later", new(1000)}))
 	n.idle()
 	n.set(metadata.ConfigCleanupPolicy, "compact")
 	n.clock.Advance(time.Second)
@@ -337,7 +337,7 @@ func TestConfigChangeDuringStagingLogCreation(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 10 {
-		n.append(n.batch(-1, -1, rec{value: strings.Repeat("x", 5000), delay: at(1 << 30)}))
+		n.append(n.batch(-1, -1, rec{value: strings.Repeat("x", 5000), delay: new(1 << 30)}))
 	}
 	n.idle()
 	if got := n.part().Stats().Staging.Segments; got != 1 || changed == 0 {

@@ -163,7 +163,7 @@ func createWith(t *testing.T, fault vfs.Fault) (met bool) {
 func TestPartitionsAreReopened(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: "kept"}))
-	n.append(n.batch(6, 0, rec{value: "due", delay: at(1000)}))
+	n.append(n.batch(6, 0, rec{value: "due", delay: new(1000)}))
 	corrupt, err := n.CreateTopic(specsOf(1, 1)[0], false)
 	if err != nil {
 		t.Fatal(err)

@@ -181,7 +181,7 @@ func TestAHoldDelaysAcknowledgementsInEachFsyncMode(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.node.CommitHold.Begin("hold")
-		plain, staged := n.append(n.batch(-1, -1, rec{value: "a"})), n.append(n.batch(-1, -1, rec{"b", at(1000)}))
+		plain, staged := n.append(n.batch(-1, -1, rec{value: "a"})), n.append(n.batch(-1, -1, rec{"b", new(1000)}))
 		n.idle()
 		for _, ack := range []*progress.Ack{plain, staged} {
 			select {

@@ -369,7 +369,7 @@ func TestANewJobWaitsForTheCancellationOfItsID(t *testing.T) {
 
 // librdkafka takes the success of a later batch for that of the earlier ones.
 func TestALaterBatchIsNotAcknowledgedBeforeAPropagation(t *testing.T) {
-	for name, later := range map[string]rec{"plain": {value: "p"}, "scheduled": {value: "s", delay: at(1000)}} {
+	for name, later := range map[string]rec{"plain": {value: "p"}, "scheduled": {value: "s", delay: new(1000)}} {
 		t.Run(name, func(t *testing.T) {
 			n := startWide(t, 2)
 			n.sendAcked(0, "old", inAMinute, scheduleID)

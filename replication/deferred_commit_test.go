@@ -23,7 +23,7 @@ func TestARequestWaitsForOneCommit(t *testing.T) {
 			synctest.Wait()
 			return ack
 		}
-		plain, scheduled := rec{value: "plain"}, rec{"pending", at(1000)}
+		plain, scheduled := rec{value: "plain"}, rec{"pending", new(1000)}
 		for _, p := range f.parts { // Create the files.
 			send(p, plain, false)
 			send(p, scheduled, false)

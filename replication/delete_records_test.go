@@ -97,7 +97,7 @@ func TestDeleteRecordsRefuses(t *testing.T) {
 func TestDeleteRecordsSettles(t *testing.T) {
 	n := startNode(t)
 	for i := range 6 {
-		n.append(n.batch(5, batch.Sequence(2*i), rec{fmt.Sprint("now", i), at(10)}, rec{fmt.Sprint("later", i), at(5000)}))
+		n.append(n.batch(5, batch.Sequence(2*i), rec{fmt.Sprint("now", i), new(10)}, rec{fmt.Sprint("later", i), new(5000)}))
 	}
 	n.idle()
 	n.append(n.batch(5, 12, rec{value: "plain"}))
@@ -130,7 +130,7 @@ func TestDeleteRecordsSettles(t *testing.T) {
 func TestDeleteRecordsInterrupted(t *testing.T) {
 	for cut := range 200 {
 		n := startNode(t)
-		n.append(n.batch(5, 0, rec{"a", at(10)}, rec{"b", at(10)}, rec{"later", at(5000)}))
+		n.append(n.batch(5, 0, rec{"a", new(10)}, rec{"b", new(10)}, rec{"later", new(5000)}))
 		n.idle()
 		n.clock.Advance(10 * time.Millisecond)
 		n.idle()
@@ -197,7 +197,7 @@ func TestDeleteRecordsInPeriodicMode(t *testing.T) {
 		t.Fatal(err)
 	}
 	// With a staged record, the deletion also needs a settlement.
-	b := stamped(t, time.Now(), -1, -1, rec{"due", at(0)}, rec{value: "plain"})
+	b := stamped(t, time.Now(), -1, -1, rec{"due", new(0)}, rec{value: "plain"})
 	if _, err := p.Append(context.Background(), b, partition.AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -234,7 +234,7 @@ func TestLogDirReportsOfflinePartitions(t *testing.T) {
 		before.Partitions[0].Topic != "t" || before.Partitions[0].Bytes != int64(len(plain)) {
 		t.Fatalf("%+v", before)
 	}
-	n.append(n.batch(5, 1, rec{"later", at(1000)}))
+	n.append(n.batch(5, 1, rec{"later", new(1000)}))
 	n.idle()
 	if got := n.LogDir(all).Partitions[0]; got.Bytes <= before.Partitions[0].Bytes {
 		t.Fatalf("staged bytes do not count: %+v", got)
@@ -254,7 +254,7 @@ func TestRetentionRollsIdleSegment(t *testing.T) {
 	n.set(metadata.ConfigRetentionMs, "1000")
 	n.append(n.batch(5, 0, rec{value: "a"}))
 	n.idle()
-	n.append(n.batch(5, 1, rec{"later", at(60_000)}))
+	n.append(n.batch(5, 1, rec{"later", new(60_000)}))
 	n.idle()
 	n.clock.Advance(time.Second)
 	if err := n.Retain(); err != nil {

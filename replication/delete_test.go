@@ -60,7 +60,7 @@ func (n *node) produceUntilDeleted(id metadata.TopicID, index int32) {
 		}
 		r := rec{value: value}
 		if seq%2 == 0 {
-			r.delay = at(int(seq % 3))
+			r.delay = new(int(seq % 3))
 		}
 		b := stamped(n.t, time.Now(), 5, seq, r)
 		if _, err := p.Append(context.Background(), b, partition.AppendOptions{}); err != nil {
@@ -77,7 +77,7 @@ func (n *node) transactUntilDeleted(id metadata.TopicID, index int32) {
 		if err != nil {
 			return
 		}
-		b := stamped(n.t, time.Now(), 6, seq, rec{value: "plain"}, rec{"soon", at(1)}, rec{"now", at(0)})
+		b := stamped(n.t, time.Now(), 6, seq, rec{value: "plain"}, rec{"soon", new(1)}, rec{"now", new(0)})
 		b = reissued(b, 0, b.Attributes()|batch.AttrTransactional)
 		if _, err := p.Append(context.Background(), b, partition.AppendOptions{Transactional: true}); err != nil {
 			return

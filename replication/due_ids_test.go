@@ -20,7 +20,7 @@ import (
 // if its word is a number, and in an hour if that begins with "later". "x" is a cancellation, and
 // "cron" recurs, but not within a test. "over" is a declaration whose end has passed.
 func operations(words string) (lines []string) {
-	for _, word := range strings.Fields(words) {
+	for word := range strings.FieldsSeq(words) {
 		switch {
 		case word == "x":
 			lines = append(lines, "x schedule-cancel=a")

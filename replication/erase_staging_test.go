@@ -107,10 +107,10 @@ func TestFinishedRecordsLeaveAnIdleStagingLog(t *testing.T) {
 
 func TestAFewFinishedRecordsLeaveSealedSegmentsAndSortedCopies(t *testing.T) {
 	n := startNode(t)
-	n.appendAcked(n.batch(-1, -1, rec{"delivered-value", at(10_000)}, rec{"later", at(864_000_000)}))
+	n.appendAcked(n.batch(-1, -1, rec{"delivered-value", new(10_000)}, rec{"later", new(864_000_000)}))
 	value := strings.Repeat(".", 7000)
 	for range 30 {
-		n.appendAcked(n.batch(-1, -1, rec{value, at(432_000_000)}, rec{value, at(864_000_000)}))
+		n.appendAcked(n.batch(-1, -1, rec{value, new(432_000_000)}, rec{value, new(864_000_000)}))
 	}
 	n.tend()
 	if n.Metrics().Schedules.SortedBytes == 0 {

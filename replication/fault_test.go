@@ -66,12 +66,12 @@ func TestCleaningKeepsProducerState(t *testing.T) {
 		n.clock.Advance(time.Millisecond)
 		n.idle()
 	}
-	first := n.batch(5, 0, rec{"first", at(1)})
+	first := n.batch(5, 0, rec{"first", new(1)})
 	deliver(first)
 	for i := range 60 { // Fill several segments.
-		deliver(n.batch(6, batch.Sequence(i), rec{strings.Repeat("x", 1000), at(1)}))
+		deliver(n.batch(6, batch.Sequence(i), rec{strings.Repeat("x", 1000), new(1)}))
 	}
-	deliver(n.batch(5, 1, rec{"second", at(1)}))
+	deliver(n.batch(5, 1, rec{"second", new(1)}))
 	disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: n.partDir() + "/" + datadir.ProducerSnapshot + "*", Err: vfs.ErrNoSpace})
 	_ = n.Close() // Close may report the failed snapshot.
 	disk.Clear()
@@ -129,7 +129,7 @@ var filling = strings.Repeat("k", 65_400)
 func TestFullDiskIsTransient(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: filling}))
-	n.append(n.batch(6, 0, rec{"due", at(100)}))
+	n.append(n.batch(6, 0, rec{"due", new(100)}))
 	n.idle()
 	disk.SetFree(10)
 	for range 2 {
@@ -285,7 +285,7 @@ func TestAnOfflineTopicCanBeDeleted(t *testing.T) {
 	for _, early := range []bool{true, false} { // The partition goes offline at startup, or during a read.
 		n, disk, failures := startFaulty(t)
 		n.append(n.batch(5, 0, rec{value: "lost"}))
-		n.append(n.batch(6, 0, rec{value: "staged", delay: at(1 << 20)}))
+		n.append(n.batch(6, 0, rec{value: "staged", delay: new(1 << 20)}))
 		n.idle()
 		dir := n.partitionDir(n.topic.ID, 0)
 		if early {
@@ -333,7 +333,7 @@ func TestDeliveryWithoutFDs(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range batch.Sequence(6) {
-			n.append(n.batch(5, i, rec{value: strings.Repeat(string(rune('a'+i)), 10_000), delay: at(60_000)}))
+			n.append(n.batch(5, i, rec{value: strings.Repeat(string(rune('a'+i)), 10_000), delay: new(60_000)}))
 			n.idle()
 		}
 		n.restartOver(disk, failures)

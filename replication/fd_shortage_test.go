@@ -18,7 +18,7 @@ func TestIndexWithoutFDs(t *testing.T) {
 	disk := vfs.NewFaulty(n.fs)
 	n.restartOver(disk, &failures)
 	for range 50 {
-		n.append(n.batch(-1, -1, rec{"a", at(3_600_000)}, rec{"b", at(7_200_000)}))
+		n.append(n.batch(-1, -1, rec{"a", new(3_600_000)}, rec{"b", new(7_200_000)}))
 		n.idle()
 	}
 	if err := n.CheckpointAll(); err != nil {
@@ -26,7 +26,7 @@ func TestIndexWithoutFDs(t *testing.T) {
 	}
 	n.restartOver(disk, &failures)
 	disk.Add(vfs.Fault{Op: vfs.OpOpen, Glob: "*.sst", Times: 2, Err: unix.EMFILE})
-	n.append(n.batch(-1, -1, rec{"c", at(3_600_000)}))
+	n.append(n.batch(-1, -1, rec{"c", new(3_600_000)}))
 	n.idle()
 	if err := n.CheckpointAll(); err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestFDShortageAtEachOpen(t *testing.T) {
 		n.restartOver(vfs.NewPool(disk, 1), &failures)
 		want := 0
 		put := func() {
-			if _, err := n.try(n.batch(-1, -1, rec{value: "a"}, rec{"b", at(1000)}), nil); err == nil {
+			if _, err := n.try(n.batch(-1, -1, rec{value: "a"}, rec{"b", new(1000)}), nil); err == nil {
 				want += 2
 			} else if !vfs.IsOutOfFDs(err) {
 				t.Fatalf("opening %d: refused with %v", nth, err)

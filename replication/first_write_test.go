@@ -36,7 +36,7 @@ func TestCostOfOnePartition(t *testing.T) {
 	syncs := countInPartitions(disk, vfs.OpSync, vfs.OpSyncDir)
 	lookups := countInPartitions(disk, vfs.OpOpen, vfs.OpList, vfs.OpStat, vfs.OpRemove)
 	write := func() {
-		n.append(n.batch(-1, 0, rec{value: "plain"}, rec{"pending", at(1000)}))
+		n.append(n.batch(-1, 0, rec{value: "plain"}, rec{"pending", new(1000)}))
 		n.idle()
 	}
 	stop := func() {
@@ -73,7 +73,7 @@ func TestEpochsWithoutACheckpoint(t *testing.T) {
 	var epochs []batch.LeaderEpoch
 	for i, end := range []func(){n.powerCut, n.powerCut, n.restart, n.powerCut, n.restart} {
 		epochs = append(epochs, n.part().LeaderEpoch())
-		n.append(n.batch(-1, 0, rec{value: "plain"}, rec{"pending", at(1000)}))
+		n.append(n.batch(-1, 0, rec{value: "plain"}, rec{"pending", new(1000)}))
 		n.idle()
 		end()
 		_, err := log.Verify(n.partDir(), log.VerifyOptions{FS: n.fs, OnFinding: func(f log.Finding) {
@@ -170,7 +170,7 @@ func TestWaitingAppendsOverlap(t *testing.T) {
 	f := startOverlapping(t, partitions)
 	arrived, release := f.hold("recovery-point")
 	for _, p := range f.parts {
-		f.send(p, f.batch(7, 0, rec{value: "a"}, rec{"pending", at(1000)}), true)
+		f.send(p, f.batch(7, 0, rec{value: "a"}, rec{"pending", new(1000)}), true)
 	}
 	for range partitions {
 		<-arrived
@@ -180,7 +180,7 @@ func TestWaitingAppendsOverlap(t *testing.T) {
 
 	_, release = f.hold("*.journal")
 	for _, p := range f.parts {
-		f.send(p, f.batch(7, 2, rec{value: "b"}, rec{"pending", at(1000)}), true)
+		f.send(p, f.batch(7, 2, rec{value: "b"}, rec{"pending", new(1000)}), true)
 	}
 	release()
 	f.wantAcks(partitions)
@@ -196,7 +196,7 @@ func TestOverlapKeepsTheOrderOfAPartition(t *testing.T) {
 	for i, p := range f.parts {
 		id := batch.ProducerID(i%2*8 - 1)
 		for k, value := range []string{"a", "b"} {
-			b := f.batch(id, batch.Sequence(2*k), rec{value: value}, rec{"pending", at(1000)})
+			b := f.batch(id, batch.Sequence(2*k), rec{value: value}, rec{"pending", new(1000)})
 			_, err := p.Append(context.Background(), b, partition.AppendOptions{Origin: f.origin, Overlap: true})
 			if err != nil && !errors.Is(err, partition.ErrOverlapping) {
 				t.Fatal(err)

@@ -194,12 +194,12 @@ func TestDueRecordsWaitForSpace(t *testing.T) {
 	var due []string
 	n, _ := startFull(t, func(n *node) {
 		for range 40 {
-			n.append(n.batch(-1, -1, rec{strings.Repeat("x", 10_000), at(0)}))
+			n.append(n.batch(-1, -1, rec{strings.Repeat("x", 10_000), new(0)}))
 			n.idle()
 		}
 		for i := range 500 {
 			due = append(due, fmt.Sprint(i))
-			n.append(n.batch(-1, -1, rec{due[i], at(1000)}))
+			n.append(n.batch(-1, -1, rec{due[i], new(1000)}))
 		}
 	})
 	n.clock.Advance(time.Minute)
@@ -227,7 +227,7 @@ func TestFullNodeAcknowledgesRetries(t *testing.T) {
 
 // TestUpkeepLeavesSpaceForDeletions appends as a coordinator does, for as long as the node allows.
 func TestUpkeepLeavesSpaceForDeletions(t *testing.T) {
-	n, _ := startFull(t, func(n *node) { n.append(n.batch(-1, -1, rec{"delivered", at(0)})) })
+	n, _ := startFull(t, func(n *node) { n.append(n.batch(-1, -1, rec{"delivered", new(0)})) })
 	var err error
 	for appended := 0; err == nil; appended++ {
 		_, err = n.part().AppendLocal(n.batch(-1, -1, rec{value: strings.Repeat("x", 5000)}))

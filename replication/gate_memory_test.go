@@ -16,7 +16,7 @@ import (
 func TestADeliveryNeedsNoReservation(t *testing.T) {
 	n := startNode(t)
 	p := n.part()
-	n.append(n.batch(5, 0, rec{"now", at(-10)})) // due now, staged
+	n.append(n.batch(5, 0, rec{"now", new(-10)})) // due now, staged
 	small, err := log.NewBuffers(log.BuffersOptions{DirtyBytesMax: 8192})
 	if err != nil {
 		t.Fatal(err)

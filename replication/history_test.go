@@ -106,7 +106,7 @@ func TestHistoryAndNotesSurviveDeletionAndALostIndex(t *testing.T) {
 	n.wantNotes(0, "first")
 	n.sendHeaders(0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1s")
 	for range 20 {
-		n.put(rec{strings.Repeat("x", 7000), at(1000)})
+		n.put(rec{strings.Repeat("x", 7000), new(1000)})
 	}
 	n.advance(time.Second)
 	n.deleteBelow(partition.BeforeHighWatermark, 21)

@@ -250,7 +250,7 @@ func TestSealedStagingSegmentsGetACheckpoint(t *testing.T) {
 	n, _ := startCountingUpkeep(t, 1)
 	n.set(metadata.ConfigInternalSegmentBytes, "16384")
 	for i := range 8 {
-		n.appendAcked(n.batch(5, batch.Sequence(i), rec{strings.Repeat("x", 4000), at(1000)}))
+		n.appendAcked(n.batch(5, batch.Sequence(i), rec{strings.Repeat("x", 4000), new(1000)}))
 	}
 	n.keepMinute()
 	if l := partition.NewProbe(n.part()).Log(progress.Staging); l.Segments() < 2 || l.RecoveryPoint() != l.End() {

@@ -55,7 +55,7 @@ func TestHousekeepingClosesIdleFiles(t *testing.T) {
 	}
 	n.topic = topic
 	for i := range 60 {
-		n.append(n.batch(5, batch.Sequence(i), rec{fmt.Sprintf("%04000d", i), at(i)}))
+		n.append(n.batch(5, batch.Sequence(i), rec{fmt.Sprintf("%04000d", i), new(i)}))
 		n.clock.Advance(time.Millisecond)
 		n.idle()
 	}

@@ -38,7 +38,7 @@ func newVerifyFixture(t *testing.T) *verifyFixture {
 		n.append(n.batch(-1, -1, rec{value: fmt.Sprintf("plain %d %0500d", i, 0)}))
 		n.append(n.batch(7, batch.Sequence(seq), rec{value: "idempotent"}, rec{value: "too"}))
 		seq += 2
-		n.append(n.batch(-1, -1, rec{value: "soon", delay: at(100)}, rec{value: "late", delay: at(1 << 30)}))
+		n.append(n.batch(-1, -1, rec{value: "soon", delay: new(100)}, rec{value: "late", delay: new(1 << 30)}))
 		n.idle()
 	}
 	n.clock.Advance(time.Second)
@@ -306,7 +306,7 @@ func verifyDuringDeletion(t *testing.T, gone string, op vfs.Fault) bool {
 	}
 	n.topic = topic
 	for i := range batch.Sequence(3) {
-		n.append(n.batch(5, 2*i, rec{value: strings.Repeat("x", 300<<10)}, rec{value: "later", delay: at(1 << 30)}))
+		n.append(n.batch(5, 2*i, rec{value: strings.Repeat("x", 300<<10)}, rec{value: "later", delay: new(1 << 30)}))
 		n.idle()
 	}
 	dir := n.partitionDir(topic.ID, 0)

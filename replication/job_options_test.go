@@ -157,7 +157,7 @@ func TestJitterShiftsEveryRunAlike(t *testing.T) {
 				headers = append(headers, "chronos-schedule-jitter="+window.String())
 				n.sendAcked(0, "first", headers...)
 				offset := n.job().Jitter.Offset
-				for i := int32(0); i < 16; i++ {
+				for i := range int32(16) {
 					if n.Metrics().Pending > 0 {
 						n.sendAcked(i%2, fmt.Sprint("version ", i/2), headers...)
 					}

@@ -123,7 +123,7 @@ func appendAndWait(ctx context.Context, p *partition.Partition, b batch.Batch) e
 // produce sends plain records and scheduled ones until it is told to end, and returns their values.
 func (c *runningTrio) produce(id batch.ProducerID, ended *atomic.Bool) (values []string) {
 	for i := 0; !ended.Load(); i++ {
-		plain, scheduled := rec{value: fmt.Sprint(id, "p", i)}, rec{fmt.Sprint(id, "s", i), at(i % 20)}
+		plain, scheduled := rec{value: fmt.Sprint(id, "p", i)}, rec{fmt.Sprint(id, "s", i), new(i % 20)}
 		recs := [][]rec{{plain}, {scheduled}, {plain, scheduled}}[i%3]
 		b := stamped(c.t, time.Now(), id, batch.Sequence(len(values)), recs...)
 		if err := c.send(int32(id%2), b); err != nil {
@@ -223,7 +223,7 @@ func TestAScheduleStartsOnce(t *testing.T) {
 	}
 	p, err := m.Partition(runningTopic.ID, 0)
 	if err == nil {
-		err = appendAndWait(t.Context(), p, stamped(t, time.Now(), 1, 0, rec{"later", at(3_600_000)}))
+		err = appendAndWait(t.Context(), p, stamped(t, time.Now(), 1, 0, rec{"later", new(3_600_000)}))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -92,9 +92,9 @@ func TestFollowerRejectsProduceAndFetch(t *testing.T) {
 func TestFollowerAppliesRecordBeforeDelivery(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
-	n.put(rec{"far", at(60_000)})
+	n.put(rec{"far", new(60_000)})
 	c.stepFollower(f)
-	n.put(rec{"soon", at(1000)})
+	n.put(rec{"soon", new(1000)})
 	n.advance(time.Second)
 	c.stepFollower(f)
 	c.transferTo(f)
@@ -107,12 +107,12 @@ func TestFollowerAppliesRecordBeforeDelivery(t *testing.T) {
 func TestNewLeaderCatchesUpBeforeDelivering(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
-	n.put(rec{"delivered", at(1000)})
+	n.put(rec{"delivered", new(1000)})
 	n.sendAcked(0, "cancelled", "chronos-schedule-delay=2s", "chronos-schedule-id=x")
 	c.stepFollower(f)
 	n.advance(time.Second)
 	n.sendAcked(0, "", "chronos-schedule-cancel=x")
-	n.put(rec{"unheard", at(500)})
+	n.put(rec{"unheard", new(500)})
 	c.transferTo(f)
 	f.advance(time.Second)
 	f.wantValues("delivered", "unheard")
@@ -123,9 +123,9 @@ func TestNewLeaderCatchesUpBeforeDelivering(t *testing.T) {
 func TestNewLeaderOrdersDueNowRecords(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
-	n.put(rec{"far", at(60_000)})
+	n.put(rec{"far", new(60_000)})
 	c.stepFollower(f)
-	_, err := n.try(n.batch(5, 0, rec{"first", at(0)}, rec{"later", at(1000)}), nil)
+	_, err := n.try(n.batch(5, 0, rec{"first", new(0)}, rec{"later", new(1000)}), nil)
 	c.must(err)
 	c.must(n.CommitOnce())
 	c.stepFollower(f)
@@ -219,9 +219,9 @@ func TestNoSnapshotOfUncommittedBatch(t *testing.T) {
 func TestDeposedLeaderReleasesGateWaiters(t *testing.T) {
 	c := startTrio(t)
 	old := c.leader
-	old.put(rec{"makes the staging log", at(60_000)})
+	old.put(rec{"makes the staging log", new(60_000)})
 	c.isolated = old
-	_, err := old.try(old.batch(5, 0, rec{"staged", at(1000)}), nil)
+	_, err := old.try(old.batch(5, 0, rec{"staged", new(1000)}), nil)
 	c.must(err)
 	p, behind, acked := old.part(), old.batch(5, 1, rec{value: "plain"}), make(chan error, 1)
 	go func() {
@@ -275,8 +275,8 @@ func TestADeliveryThatAgedOutIsNotRepeatedByAFollower(t *testing.T) {
 	for _, isIsolated := range []bool{false, true} {
 		c := startTrio(t)
 		n, f := c.leader, c.followers()[0]
-		n.put(rec{"far", at(int(100 * oneDay / time.Millisecond))})
-		n.put(rec{"soon", at(1000)})
+		n.put(rec{"far", new(int(100 * oneDay / time.Millisecond))})
+		n.put(rec{"soon", new(1000)})
 		c.stepFollower(f)
 		if isIsolated {
 			c.isolated = f
@@ -321,7 +321,7 @@ func TestMarkerRetryOnNewLeader(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		c := startTrio(t)
 		n, f := c.leader, c.followers()[0]
-		n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
+		n.inTxn(n.txn(5, 0, 0, rec{"soon", new(1000)}))
 		n.inTxn(n.txn(5, 0, 1, rec{value: "plain"}))
 		n.idle()
 		marker := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 1, Commit: commit, RaisesEpoch: true}

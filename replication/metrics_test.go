@@ -18,7 +18,7 @@ func TestMetricsCountTraffic(t *testing.T) {
 	first := n.batch(7, 0, rec{value: "c"})
 	n.append(first)
 	n.append(first) // a duplicate
-	staged := n.batch(-1, -1, rec{value: "d", delay: at(1000)})
+	staged := n.batch(-1, -1, rec{value: "d", delay: new(1000)})
 	n.append(staged)
 	n.idle()
 	n.part().CountFetched(500, 3)
@@ -124,7 +124,7 @@ func (n *node) compactAndDeliver() {
 	}
 	n.CompactAll()
 	n.set("cleanup.policy", "delete")
-	n.append(n.batch(-1, -1, rec{value: "later", delay: at(5)}))
+	n.append(n.batch(-1, -1, rec{value: "later", delay: new(5)}))
 	n.clock.Advance(time.Second)
 	n.idle()
 	if m := n.Metrics(); m.Schedules.Delivered == 0 || m.Compaction.Passes == 0 {

@@ -173,7 +173,7 @@ func TestPartitionsAreOpenedConcurrently(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, r := range []rec{{value: "plain"}, {value: "later", delay: at(1 << 30)}} {
+		for _, r := range []rec{{value: "plain"}, {value: "later", delay: new(1 << 30)}} {
 			b := n.batch(-1, -1, r)
 			if _, err := p.Append(t.Context(), b, partition.AppendOptions{Origin: partition.NewOrigin()}); err != nil {
 				t.Fatal(err)

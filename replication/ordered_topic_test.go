@@ -135,7 +135,7 @@ func TestARedrivenRecordKeepsItsFormInAPausedOrderedTopic(t *testing.T) {
 func TestANewLeaderKeepsPlainRecordsBehindHeldOnes(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader.orderTopics(), c.followers()[0].orderTopics()
-	n.put(rec{"far", at(60_000)})
+	n.put(rec{"far", new(60_000)})
 	n.sendLinesInTxn(0, "2 schedule-id=b")
 	n.setPaused(true)
 	n.appendAcked(n.lines(noProducer, "1 schedule-id=a"))
@@ -195,7 +195,7 @@ func TestATransactionKeepsItsOrderWhenTheClockGoesBack(t *testing.T) {
 func TestALeaderWithASlowerClockKeepsDueRecordsInOrder(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader.orderTopics(), c.followers()[0].orderTopics()
-	n.put(rec{"far", at(60_000)})
+	n.put(rec{"far", new(60_000)})
 	n.setPaused(true)
 	n.appendAcked(n.lines(noProducer, "1 schedule-id=a"))
 	c.transferTo(f)

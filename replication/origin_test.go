@@ -42,7 +42,7 @@ func TestALaggingIndexStartsTheDeferredCommit(t *testing.T) {
 	n := startNode(t)
 	p, origin := n.partitionsOf(n.topic)[0], partition.NewOrigin()
 	send := func(count int, overlap bool) {
-		b := n.batch(-1, 0, slices.Repeat([]rec{{"", at(1000)}}, count)...)
+		b := n.batch(-1, 0, slices.Repeat([]rec{{"", new(1000)}}, count)...)
 		if _, err := p.Append(t.Context(), b, partition.AppendOptions{Origin: origin, Overlap: overlap}); err != nil {
 			t.Fatal(err)
 		}

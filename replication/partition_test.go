@@ -104,8 +104,6 @@ type rec struct {
 	delay *int
 }
 
-func at(ms int) *int { return &ms }
-
 func (n *node) batch(id batch.ProducerID, seq batch.Sequence, recs ...rec) batch.Batch {
 	n.t.Helper()
 	return stamped(n.t, n.clock.Now(), id, seq, recs...)
@@ -227,7 +225,7 @@ func TestAckWaitsForTheFlush(t *testing.T) {
 
 func TestScheduledRecordAppearsWhenDue(t *testing.T) {
 	n := startNode(t)
-	ack := n.append(n.batch(5, 0, rec{"later", at(1000)}, rec{"sooner", at(500)}))
+	ack := n.append(n.batch(5, 0, rec{"later", new(1000)}, rec{"sooner", new(500)}))
 	n.idle()
 	n.wantAck(ack, -1)
 	n.wantValues()
@@ -249,14 +247,14 @@ func TestScheduledRecordAppearsWhenDue(t *testing.T) {
 	n.restart()
 	n.idle()
 	n.wantValues("sooner", "later")
-	n.wantAck(n.append(n.batch(5, 0, rec{"later", at(0)}, rec{"sooner", at(0)})), -1)
+	n.wantAck(n.append(n.batch(5, 0, rec{"later", new(0)}, rec{"sooner", new(0)})), -1)
 	n.idle()
 	n.wantValues("sooner", "later")
 }
 
 func TestClockStepsBack(t *testing.T) {
 	n := startNode(t)
-	n.append(n.batch(5, 0, rec{"a", at(100)}, rec{"b", at(200)}))
+	n.append(n.batch(5, 0, rec{"a", new(100)}, rec{"b", new(200)}))
 	n.idle()
 	n.clock.Advance(150 * time.Millisecond)
 	n.idle()
@@ -272,7 +270,7 @@ func TestClockStepsBack(t *testing.T) {
 
 func TestDueNowIsAcknowledgedWhenReadable(t *testing.T) {
 	n := startNode(t)
-	ack := n.append(n.batch(5, 0, rec{"past", at(-5)}, rec{"future", at(50)}))
+	ack := n.append(n.batch(5, 0, rec{"past", new(-5)}, rec{"future", new(50)}))
 	if err := n.CommitOnce(); err != nil { // The staging log is durable now.
 		t.Fatal(err)
 	}
@@ -308,10 +306,10 @@ func TestGateHoldsAProducerThatChangesLogs(t *testing.T) {
 				}
 			}
 			must(n.batch(id, 0, rec{value: "0"}))
-			closed(n.batch(id, 1, rec{"1", at(0)}))
+			closed(n.batch(id, 1, rec{"1", new(0)}))
 			n.idle()
-			must(n.batch(id, 1, rec{"1", at(0)}))
-			must(n.batch(id, 2, rec{"2", at(10)})) // A batch for the same log does not wait.
+			must(n.batch(id, 1, rec{"1", new(0)}))
+			must(n.batch(id, 2, rec{"2", new(10)})) // A batch for the same log does not wait.
 			closed(n.batch(id, 3, rec{value: "3"}))
 			if err := n.CommitOnce(); err != nil {
 				t.Fatal(err)
@@ -324,7 +322,7 @@ func TestGateHoldsAProducerThatChangesLogs(t *testing.T) {
 			n.idle()
 			n.wantValues("0", "1", "3")
 			// Another producer never waits.
-			if _, err := n.try(n.batch(77, 0, rec{"x", at(10)}), partition.NewOrigin()); err != nil {
+			if _, err := n.try(n.batch(77, 0, rec{"x", new(10)}), partition.NewOrigin()); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -333,7 +331,7 @@ func TestGateHoldsAProducerThatChangesLogs(t *testing.T) {
 
 func TestGateStaysShutAfterARestartUntilOverdueRecordsAreDelivered(t *testing.T) {
 	n := startNode(t)
-	n.append(n.batch(5, 0, rec{"1", at(0)}))
+	n.append(n.batch(5, 0, rec{"1", new(0)}))
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
@@ -357,10 +355,10 @@ func TestDeliveriesThatAgedOutStayDelivered(t *testing.T) {
 	fill := string(make([]byte, 1000))
 	seq := batch.Sequence(0)
 	for i := range 60 {
-		n.append(n.batch(5, seq, rec{"due" + fill, at(i)}))
+		n.append(n.batch(5, seq, rec{"due" + fill, new(i)}))
 		seq++
 	}
-	n.append(n.batch(5, seq, rec{"pending", at(100_000)}))
+	n.append(n.batch(5, seq, rec{"pending", new(100_000)}))
 	for range 60 { // One delivery batch each, so that there are segments to delete.
 		n.clock.Advance(time.Millisecond)
 		n.idle()
@@ -397,7 +395,7 @@ func TestDeliveriesThatAgedOutStayDelivered(t *testing.T) {
 
 func TestDeletedTopicLeavesNothing(t *testing.T) {
 	n := startNode(t)
-	n.append(n.batch(5, 0, rec{"pending", at(100)}))
+	n.append(n.batch(5, 0, rec{"pending", new(100)}))
 	n.idle()
 	if err := n.DeleteTopic(n.topic.ID); err != nil {
 		t.Fatal(err)
@@ -494,7 +492,7 @@ func TestProducerStateSurvivesSequenceWrap(t *testing.T) {
 
 func TestRetryAfterARestartWaitsForItsDueNowRecords(t *testing.T) {
 	n := startNode(t)
-	b := n.batch(5, 0, rec{"now", at(0)})
+	b := n.batch(5, 0, rec{"now", new(0)})
 	n.append(b)
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
@@ -541,9 +539,9 @@ func TestRetentionKeepsProducerState(t *testing.T) {
 
 func TestFenceCoversDueNowRecordsOfAClockThatSteppedBack(t *testing.T) {
 	n := startNode(t)
-	n.append(n.batch(5, 0, rec{"now", at(0)}))
+	n.append(n.batch(5, 0, rec{"now", new(0)}))
 	n.clock.Set(n.clock.Now().Add(-10 * time.Second))
-	n.append(n.batch(6, 0, rec{"later", at(50_000)}))
+	n.append(n.batch(6, 0, rec{"later", new(50_000)}))
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
@@ -563,7 +561,7 @@ func TestFenceCoversDueNowRecordsOfAClockThatSteppedBack(t *testing.T) {
 // record, and rebuilds the index. Pending records must keep their due times.
 func TestNothingChangesADueTime(t *testing.T) {
 	n := startNode(t)
-	n.append(n.batch(5, 0, rec{"a", at(5000)}, rec{"b", at(10_000)}))
+	n.append(n.batch(5, 0, rec{"a", new(5000)}, rec{"b", new(10_000)}))
 	n.idle()
 	set := map[string]*string{
 		metadata.ConfigScheduleMaxDelay: new("1"),

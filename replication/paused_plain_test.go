@@ -25,7 +25,7 @@ func (n *node) appendAcked(b batch.Batch) *progress.Ack {
 func TestPauseHoldsOnlyScheduledRecords(t *testing.T) {
 	for _, producer := range []batch.ProducerID{5, -1} {
 		n := startNode(t)
-		n.appendAcked(n.batch(producer, 0, rec{"first", at(1_000)}))
+		n.appendAcked(n.batch(producer, 0, rec{"first", new(1_000)}))
 		n.clock.Advance(2 * time.Second)
 		n.idle()
 		pause := func(on bool) {
@@ -37,7 +37,7 @@ func TestPauseHoldsOnlyScheduledRecords(t *testing.T) {
 		}
 		pause(true)
 		mixed := n.batch(producer, 1,
-			rec{"overdue", at(-5)}, rec{value: "plain 1"}, rec{"in 30 days", at(30 * 86_400_000)}, rec{value: "plain 2"})
+			rec{"overdue", new(-5)}, rec{value: "plain 1"}, rec{"in 30 days", new(30 * 86_400_000)}, rec{value: "plain 2"})
 		n.wantAck(n.appendAcked(mixed), -1)
 		n.wantAck(n.appendAcked(n.batch(producer, 5, rec{value: "plain 3"})), 3)
 		n.wantValues("first", "plain 1", "plain 2", "plain 3")

@@ -53,7 +53,7 @@ func TestLookupsSeeAcknowledgedBatches(t *testing.T) {
 
 func TestLookupsSeeACommit(t *testing.T) {
 	n := startNode(t)
-	n.acknowledge(n.inTxn(n.txn(5, 0, 0, rec{"later", at(1000)})))
+	n.acknowledge(n.inTxn(n.txn(5, 0, 0, rec{"later", new(1000)})))
 	n.acknowledge(n.end(5, 0, true))
 	if got, err := n.CountPending(t.Context(), ""); err != nil || got[0].Pending != 1 {
 		t.Fatalf("after the commit marker, the counts are %v: %v", got, err)
@@ -85,7 +85,7 @@ func TestTheFirstStagedBatchOfATransactionIsReported(t *testing.T) {
 		}
 		reports = nil
 	}
-	later := rec{"later", at(1000)}
+	later := rec{"later", new(1000)}
 	want(send(0, 0, rec{value: "plain"}), nil)
 	refusal = errors.New("the coordinator is not available")
 	want(send(0, 1, later), refusal, 0)

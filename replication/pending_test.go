@@ -89,7 +89,7 @@ func (n *node) stageSpread(records int, apart time.Duration) {
 	for i := 0; i < records; {
 		var recs []rec
 		for ; i < records && len(recs) < 1000; i++ {
-			recs = append(recs, rec{"v" + strconv.Itoa(i), at(int((time.Minute + time.Duration(i)*apart).Milliseconds()))})
+			recs = append(recs, rec{"v" + strconv.Itoa(i), new(int((time.Minute + time.Duration(i)*apart).Milliseconds()))})
 		}
 		n.append(n.batch(-1, -1, recs...))
 		n.idle()
@@ -136,7 +136,7 @@ func TestAPageReadsBoundedBytes(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "100000000")
 	for range records {
-		n.append(n.batch(-1, -1, rec{strings.Repeat("x", bytes), at(60_000)}))
+		n.append(n.batch(-1, -1, rec{strings.Repeat("x", bytes), new(60_000)}))
 	}
 	n.idle()
 	page, next, err := unpack(n.ListPending(t.Context(), pending.Filter{Partition: -1, Limit: records}))

@@ -38,7 +38,7 @@ func TestFetchAndDeliveryResumeAfterReadErrors(t *testing.T) {
 	for _, glob := range []string{"/*.log", "/staging/*.log"} {
 		n, disk, failures := startFaulty(t)
 		n.append(n.batch(5, 0, rec{value: "plain"}))
-		n.append(n.batch(6, 0, rec{value: "staged", delay: at(60_000)}))
+		n.append(n.batch(6, 0, rec{value: "staged", delay: new(60_000)}))
 		n.idle()
 		n.restartOver(disk, failures)
 		disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: n.partDir() + glob, Err: vfs.ErrIO})
@@ -71,7 +71,7 @@ func TestUnreadablePartitionIsReopened(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.append(n.batch(5, 1, rec{value: "new"}))
-		n.append(n.batch(6, 0, rec{value: "staged", delay: at(60_000)}))
+		n.append(n.batch(6, 0, rec{value: "staged", delay: new(60_000)}))
 		n.idle()
 		n.fs = n.fs.Crash(1, nil)
 		disk := vfs.NewFaulty(n.fs, vfs.Fault{Op: vfs.OpRead, Glob: n.partDir() + file, Err: vfs.ErrIO})
@@ -94,7 +94,7 @@ func TestAnIndexThatFailsFromAReadErrorFailsTheNode(t *testing.T) {
 	for i := range 40 {
 		recs := make([]rec, 500)
 		for k := range recs {
-			recs[k] = rec{value: "v", delay: at(86_400_000 + i*1000 + k)}
+			recs[k] = rec{value: "v", delay: new(86_400_000 + i*1000 + k)}
 		}
 		n.append(n.batch(batch.ProducerID(i+5), 0, recs...))
 		n.idle()

@@ -32,7 +32,7 @@ func (n *node) crashWithBacklog(before func()) {
 	}
 	before()
 	for range backlogRecords / 500 {
-		n.append(n.batch(-1, -1, slices.Repeat([]rec{{"", at(86_400_000)}}, 500)...))
+		n.append(n.batch(-1, -1, slices.Repeat([]rec{{"", new(86_400_000)}}, 500)...))
 	}
 	n.commitAcked()
 	n.powerCut()
@@ -103,7 +103,7 @@ func TestPauseHoldsWhileRecovering(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	n.append(n.batch(-1, -1, rec{"overdue", at(-5)}, rec{value: "plain"}))
+	n.append(n.batch(-1, -1, rec{"overdue", new(-5)}, rec{value: "plain"}))
 	n.grow(2)
 	n.sendAcked(1, "due", "chronos-schedule-delay=0s")
 	n.wantAll("plain")
@@ -146,7 +146,7 @@ func TestRequestsAwaitRecovery(t *testing.T) {
 	t.Run("limit", func(t *testing.T) {
 		const delivered = 3 // The estimate counts these records as pending.
 		n := startWithConfigs(t, metadata.ConfigScheduleMaxPending, strconv.Itoa(backlogRecords+delivered+2))
-		n.crashWithBacklog(func() { n.appendAcked(n.batch(-1, -1, slices.Repeat([]rec{{"", at(0)}}, delivered)...)) })
+		n.crashWithBacklog(func() { n.appendAcked(n.batch(-1, -1, slices.Repeat([]rec{{"", new(0)}}, delivered)...)) })
 		n.commitAcked(n.sendTo(0, "within the estimate", inAMinute))
 		n.wantRecovering(true)
 		for range delivered {
@@ -245,13 +245,13 @@ func TestDueNowKeepsItsPlaceWhileRecovering(t *testing.T) {
 	n := startNode(t)
 	n.crashWithBacklog(func() {})
 	disk := n.reopenFaulty()
-	n.append(n.batch(-1, -1, rec{value: "v0"}, rec{"later", at(60_000)}))
+	n.append(n.batch(-1, -1, rec{value: "v0"}, rec{"later", new(60_000)}))
 	n.wantRecovering(true)
 	reserved := int64(-1)
 	disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Times: 1, Before: func(string) {
 		reserved = n.buffers.Stats().ReservedBytes
 	}})
-	n.appendAcked(n.batch(-1, -1, rec{value: "v1"}, rec{"v2", at(-5)}, rec{value: "v3"}))
+	n.appendAcked(n.batch(-1, -1, rec{value: "v1"}, rec{"v2", new(-5)}, rec{value: "v3"}))
 	n.wantValues("v0", "v1", "v2", "v3")
 	if reserved != 0 {
 		t.Fatalf("%d bytes were reserved during the catch-up", reserved)
@@ -261,7 +261,7 @@ func TestDueNowKeepsItsPlaceWhileRecovering(t *testing.T) {
 // A producer that the gate holds for the whole catch-up leaves the write buffers to the others.
 func TestGateHoldsNoBufferWhileRecovering(t *testing.T) {
 	n := startNode(t)
-	n.crashWithBacklog(func() { n.appendAcked(n.batch(5, 0, rec{"later", at(60_000)})) })
+	n.crashWithBacklog(func() { n.appendAcked(n.batch(5, 0, rec{"later", new(60_000)})) })
 	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
 	defer stop()
 	p, b, appended := n.part(), n.batch(5, 1, rec{value: "plain"}), make(chan error, 1)

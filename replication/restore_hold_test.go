@@ -49,7 +49,7 @@ func (n *node) schedule(value string, headers ...string) {
 // scheduleMany schedules count records that are due in a second.
 func (n *node) scheduleMany(p *partition.Partition, count int) {
 	n.t.Helper()
-	for chunk := range slices.Chunk(slices.Repeat([]rec{{"many", at(1000)}}, count), 200) {
+	for chunk := range slices.Chunk(slices.Repeat([]rec{{"many", new(1000)}}, count), 200) {
 		if _, err := p.Append(n.t.Context(), n.batch(-1, 0, chunk...), partition.AppendOptions{}); err != nil {
 			n.t.Fatal(err)
 		}
@@ -95,7 +95,7 @@ func TestARestoreHoldsDeliveriesUntilItIsFinished(t *testing.T) {
 	n.wantOverdue("[{t 3 1}]")
 
 	// Producers do not wait for the hold, even with a record that is due at once.
-	ack := n.append(n.batch(-1, 0, rec{value: "plain"}, rec{"now", at(0)}))
+	ack := n.append(n.batch(-1, 0, rec{value: "plain"}, rec{"now", new(0)}))
 	n.idle()
 	if !ack.IsDone() {
 		t.Fatal("the producer is not acknowledged")

@@ -32,7 +32,7 @@ func TestASlowFollowerDelaysOnlyItsTopic(t *testing.T) {
 	c := startTightTrio(t)
 	n, slow, quick := c.leader, c.followers()[0], c.followers()[1]
 	delay := n.broker.Member(trioGroup).ProducerDelay
-	n.put(slices.Repeat([]rec{{"x", at(60_000)}}, 100)...)
+	n.put(slices.Repeat([]rec{{"x", new(60_000)}}, 100)...)
 	c.stepFollower(quick)
 	c.until("the leader delays producers", func() bool { return delay("t") == timer.RecordDelayMax })
 	if d := delay("other"); d != 0 {
@@ -49,7 +49,7 @@ func TestASlowFollowerDelaysOnlyItsTopic(t *testing.T) {
 func TestASlowFollowerKeepsTheDeliveriesThatItHasNotRead(t *testing.T) {
 	c := startTightTrio(t)
 	n, f := c.leader, c.followers()[0]
-	n.put(rec{"x", at(100)})
+	n.put(rec{"x", new(100)})
 	n.advance(time.Second)
 	n.deleteBelow(partition.BeforeHighWatermark, 1)
 	c.catchUp()
@@ -69,7 +69,7 @@ func TestASlowFollowerLeadsBeforeItHasCaughtUp(t *testing.T) {
 	for _, isPaused := range []bool{false, true} {
 		c := startTightTrio(t)
 		n, f := c.leader, c.followers()[0]
-		n.put(rec{"delivered", at(100)}, rec{"unheard", at(2000)})
+		n.put(rec{"delivered", new(100)}, rec{"unheard", new(2000)})
 		n.sendAcked(0, "cancelled", "chronos-schedule-delay=2s", "chronos-schedule-id=x")
 		n.advance(time.Second)
 		if isPaused {
@@ -132,7 +132,7 @@ func TestRunningFollowerWithAStuckIndex(t *testing.T) {
 		_, m := c.leader()
 		return m.broker.Member(trioGroup).ProducerDelay("t")
 	}
-	thousand := slices.Repeat([]rec{{"x", at(3_600_000)}}, 1000)
+	thousand := slices.Repeat([]rec{{"x", new(3_600_000)}}, 1000)
 	send(0, thousand...)
 	leader, _ := c.leader()
 	slow, stuck := (leader+1)%3, make(chan struct{})

@@ -36,7 +36,7 @@ func TestSortedCopiesLeaveADiskReserve(t *testing.T) {
 	defer n.Close()
 	value := strings.Repeat(".", 7000)
 	for range 30 {
-		n.appendAcked(n.batch(-1, -1, rec{value, at(10_000)}, rec{value, at(20_000)}))
+		n.appendAcked(n.batch(-1, -1, rec{value, new(10_000)}, rec{value, new(20_000)}))
 	}
 	for i, c := range []struct {
 		freeGB    uint64

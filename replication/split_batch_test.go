@@ -55,7 +55,7 @@ func TestACrashBetweenTheParts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t)
-			b := n.batch(5, 0, rec{value: "a"}, rec{"soon", at(1000)}, rec{value: "b"}, rec{"later", at(2000)})
+			b := n.batch(5, 0, rec{value: "a"}, rec{"soon", new(1000)}, rec{value: "b"}, rec{"later", new(2000)})
 			n.stageFirstPart(b)
 			n.wantValues()
 			crash(n)
@@ -105,12 +105,12 @@ func TestDelayCountsFromStagedPart(t *testing.T) {
 // from the plain part, after they have been delivered and cleaned.
 func TestCleaningKeepsSplitBatchPlaceholders(t *testing.T) {
 	n := startNode(t)
-	b := n.batch(5, 0, rec{"soon", at(1000)}, rec{value: "plain"}, rec{"later", at(3_600_000)}, rec{"now", at(0)})
+	b := n.batch(5, 0, rec{"soon", new(1000)}, rec{value: "plain"}, rec{"later", new(3_600_000)}, rec{"now", new(0)})
 	n.stageFirstPart(b)
 	n.clock.Advance(time.Second)
 	n.idle()
 	for i := range 60 { // Fill several segments.
-		n.append(n.batch(6, batch.Sequence(i), rec{strings.Repeat("x", 1000), at(1)}))
+		n.append(n.batch(6, batch.Sequence(i), rec{strings.Repeat("x", 1000), new(1)}))
 		n.clock.Advance(time.Millisecond)
 		n.idle()
 	}
@@ -138,7 +138,7 @@ func TestCleaningKeepsSplitBatchPlaceholders(t *testing.T) {
 // complete such a batch.
 func TestOneCommitWithoutAProducerID(t *testing.T) {
 	n := startNode(t)
-	ack, err := n.try(n.batch(-1, 0, rec{value: "a"}, rec{"later", at(1000)}, rec{value: "b"}), nil)
+	ack, err := n.try(n.batch(-1, 0, rec{value: "a"}, rec{"later", new(1000)}, rec{value: "b"}), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func TestMessageIDsOfBothParts(t *testing.T) {
 // TestPlainPartFollowsTopicConfig checks the codec and the timestamps, and that no header is added.
 func TestPlainPartFollowsTopicConfig(t *testing.T) {
 	n := startWithConfigs(t, metadata.ConfigCompressionType, "zstd", metadata.ConfigTimestampType, "LogAppendTime")
-	b := n.batch(5, 0, rec{value: "a"}, rec{"later", at(1000)}, rec{value: "b"})
+	b := n.batch(5, 0, rec{value: "a"}, rec{"later", new(1000)}, rec{value: "b"})
 	n.clock.Advance(5 * time.Millisecond)
 	n.appendAcked(b)
 	err := n.part().ReadAll(0, func(b batch.Batch) error {
@@ -222,7 +222,7 @@ func TestTheClockStepsBackBetweenTheParts(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		n := startNode(t)
 		accepted := n.clock.Now()
-		b := stamped(t, accepted.Add(-time.Minute), 5, 0, rec{value: "a"}, rec{"now", at(0)})
+		b := stamped(t, accepted.Add(-time.Minute), 5, 0, rec{value: "a"}, rec{"now", new(0)})
 		n.stageFirstPart(b)
 		if crash {
 			if err := n.CheckpointAll(); err != nil { // The producer snapshot has an incomplete batch.
@@ -253,8 +253,8 @@ func TestDueNowRecordsKeepTheirOrder(t *testing.T) {
 	for _, id := range []batch.ProducerID{5, -1} {
 		n := startNode(t)
 		n.restart() // Raise the leader epoch to 1.
-		b := n.batch(id, 0, rec{value: "a"}, rec{"past", at(-10)}, rec{value: "b"}, rec{"now", at(0)},
-			rec{"later", at(10)})
+		b := n.batch(id, 0, rec{value: "a"}, rec{"past", new(-10)}, rec{value: "b"}, rec{"now", new(0)},
+			rec{"later", new(10)})
 		n.wantAck(n.appendAcked(b), -1)
 		n.wantValues("a", "past", "b", "now")
 		var got []string

@@ -137,7 +137,7 @@ func TestTierHidesAbortedRecords(t *testing.T) {
 
 func TestTierDeliversWithoutTheStore(t *testing.T) {
 	n := startTierNode(t)
-	n.put(rec{"soon", at(10)}, rec{"late", at(1_000_000)})
+	n.put(rec{"soon", new(10)}, rec{"late", new(1_000_000)})
 	n.advance(time.Second)
 	n.sent = []string{"soon"}
 	n.spill(60)

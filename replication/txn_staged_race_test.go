@@ -69,7 +69,7 @@ func (n *node) transactTwice(id batch.ProducerID, rounds int) error {
 	for round := range rounds {
 		name := fmt.Sprint(id, "/", round, "/", pad)
 		b := stamped(n.t, time.Now(), id, batch.Sequence(3*round),
-			rec{value: "plain" + name}, rec{"soon" + name, at(3)}, rec{"now" + name, at(0)})
+			rec{value: "plain" + name}, rec{"soon" + name, new(3)}, rec{"now" + name, new(0)})
 		b = reissued(b, 0, b.Attributes()|batch.AttrTransactional)
 		err := twice(func() (*progress.Ack, error) {
 			return p.Append(context.Background(), slices.Clone(b), partition.AppendOptions{Transactional: true})

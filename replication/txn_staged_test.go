@@ -62,8 +62,8 @@ func withRestarts(t *testing.T, run func(t *testing.T, again func(n *node))) {
 func TestScheduledInATransaction(t *testing.T) {
 	withRestarts(t, func(t *testing.T, again func(n *node)) {
 		n := startNode(t)
-		ack := n.inTxn(n.txn(5, 0, 0, rec{"past", at(-5)}, rec{"soon", at(1000)}, rec{"late", at(9000)}))
-		n.inTxn(n.txn(6, 0, 0, rec{"never", at(500)}))
+		ack := n.inTxn(n.txn(5, 0, 0, rec{"past", new(-5)}, rec{"soon", new(1000)}, rec{"late", new(9000)}))
+		n.inTxn(n.txn(6, 0, 0, rec{"never", new(500)}))
 		n.idle()
 		n.wantAck(ack, -1)
 		again(n)
@@ -73,7 +73,7 @@ func TestScheduledInATransaction(t *testing.T) {
 		if got := n.Metrics().Pending; got != 0 || n.part().LastStable() != n.part().LogEnd() {
 			t.Fatalf("%d records are pending, and the last stable offset is %d", got, n.part().LastStable())
 		}
-		n.inTxn(n.txn(5, 0, 3, rec{"second", at(0)})) // a second txn-staged batch
+		n.inTxn(n.txn(5, 0, 3, rec{"second", new(0)})) // a second txn-staged batch
 		n.end(6, 0, false)
 		ended := n.end(5, 0, true)
 		if ended.IsDone() {
@@ -103,7 +103,7 @@ func TestSplitBatchInTransaction(t *testing.T) {
 		n := startNode(t)
 		n.append(n.batch(-1, -1, rec{value: "before"}))
 		n.idle()
-		split := n.txn(5, 0, 0, rec{value: "a"}, rec{"later", at(1000)}, rec{value: "b"})
+		split := n.txn(5, 0, 0, rec{value: "a"}, rec{"later", new(1000)}, rec{value: "b"})
 		if _, err := n.tryInTxn(split); !errors.Is(err, errGate) {
 			t.Fatalf("the plain part did not wait for the other: %v", err)
 		}
@@ -231,12 +231,12 @@ func TestMessageIDsOfTransactions(t *testing.T) {
 // marker. The aborted records must not be released by the next transaction.
 func TestLostMarkerWithoutRetry(t *testing.T) {
 	n := startNode(t)
-	n.inTxn(n.txn(5, 0, 0, rec{"aborted", at(1000)}))
+	n.inTxn(n.txn(5, 0, 0, rec{"aborted", new(1000)}))
 	n.idle()
 	n.end(5, 1, false)
 	n.flushOne(progress.PartitionLog)
 	n.powerCut()
-	n.inTxn(n.txn(5, 1, 0, rec{"committed", at(1000)}))
+	n.inTxn(n.txn(5, 1, 0, rec{"committed", new(1000)}))
 	n.idle()
 	n.powerCut()
 	n.end(5, 2, true)
@@ -249,7 +249,7 @@ func TestLostMarkerWithoutRetry(t *testing.T) {
 // expired, its retry would count as a new batch.
 func TestProducerWithStagedRecordsDoesNotExpire(t *testing.T) {
 	n := startNode(t)
-	split := n.txn(5, 0, 0, rec{value: "plain"}, rec{"later", at(1000)})
+	split := n.txn(5, 0, 0, rec{value: "plain"}, rec{"later", new(1000)})
 	if _, err := n.tryInTxn(split); !errors.Is(err, errGate) {
 		t.Fatal(err)
 	}
@@ -273,9 +273,9 @@ func (n *node) flushOne(kind progress.LogKind) {
 // TestInterruptedCommit checks that a retried marker does not release a batch twice.
 func TestInterruptedCommit(t *testing.T) {
 	n := startNode(t)
-	n.inTxn(n.txn(5, 0, 0, rec{"a", at(0)}, rec{"b", at(1000)}))
-	n.inTxn(n.txn(5, 0, 2, rec{"c", at(0)}))
-	n.inTxn(n.txn(5, 0, 3, rec{"d", at(0)}))
+	n.inTxn(n.txn(5, 0, 0, rec{"a", new(0)}, rec{"b", new(1000)}))
+	n.inTxn(n.txn(5, 0, 2, rec{"c", new(0)}))
+	n.inTxn(n.txn(5, 0, 3, rec{"d", new(0)}))
 	n.idle()
 	for range 2 {
 		if err := partition.NewProbe(n.part()).ReleaseNext(5); err != nil {
@@ -297,7 +297,7 @@ func TestACommitOnAFullDisk(t *testing.T) {
 	var want []string
 	for seq := range batch.Sequence(8) {
 		want = append(want, fmt.Sprint(seq, filler, filler, filler))
-		n.inTxn(n.txn(5, 0, seq, rec{want[seq], at(1000)}))
+		n.inTxn(n.txn(5, 0, seq, rec{want[seq], new(1000)}))
 	}
 	n.idle()
 	var ack *progress.Ack
@@ -325,7 +325,7 @@ func TestACommitOnAFullDisk(t *testing.T) {
 func TestHalfAMarker(t *testing.T) {
 	for _, kind := range []progress.LogKind{progress.PartitionLog, progress.Staging} {
 		n := startNode(t)
-		n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
+		n.inTxn(n.txn(5, 0, 0, rec{"soon", new(1000)}))
 		n.inTxn(n.txn(5, 0, 1, rec{value: "plain"}))
 		n.idle()
 		ended := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 1, Commit: true}
@@ -361,7 +361,7 @@ func TestHalfAMarkerThatRaisesTheEpoch(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
+				n.inTxn(n.txn(5, 0, 0, rec{"soon", new(1000)}))
 				n.inTxn(n.txn(5, 0, 1, rec{value: "plain"}))
 				n.idle()
 				end(1, commit)
@@ -383,7 +383,7 @@ func TestHalfAMarkerThatRaisesTheEpoch(t *testing.T) {
 // first is durable in both logs, because the coordinator then forgets the transaction.
 func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {
 	n := startNode(t)
-	n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
+	n.inTxn(n.txn(5, 0, 0, rec{"soon", new(1000)}))
 	n.idle()
 	n.end(5, 0, true)
 	again := n.end(5, 0, true)
@@ -401,11 +401,11 @@ func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {
 // towards the topic's limit.
 func TestTxnStagedRecordsCountAsPending(t *testing.T) {
 	n := startWithConfigs(t, metadata.ConfigScheduleMaxPending, "5")
-	n.inTxn(n.txn(5, 0, 0, rec{"1", at(1000)}, rec{value: "plain"}, rec{"2", at(1000)}))
-	n.inTxn(n.txn(6, 0, 0, rec{"3", at(1000)}, rec{"4", at(1000)}))
+	n.inTxn(n.txn(5, 0, 0, rec{"1", new(1000)}, rec{value: "plain"}, rec{"2", new(1000)}))
+	n.inTxn(n.txn(6, 0, 0, rec{"3", new(1000)}, rec{"4", new(1000)}))
 	for _, again := range []func(){n.idle, n.powerCut, n.restart} {
 		again()
-		tooMany := n.txn(5, 0, 3, rec{"5", at(0)}, rec{"6", at(0)})
+		tooMany := n.txn(5, 0, 3, rec{"5", new(0)}, rec{"6", new(0)})
 		if _, err := n.tryInTxn(tooMany); !errors.Is(err, partition.ErrTooManyPending) {
 			t.Fatalf("six records: %v", err)
 		}
@@ -436,7 +436,7 @@ func (c *fastClock) Elapsed() time.Duration { return time.Duration(c.reads.Add(1
 func TestLargeCommitResumes(t *testing.T) {
 	n := startNode(t)
 	for seq := range batch.Sequence(20) {
-		n.inTxn(n.txn(5, 0, seq, rec{fmt.Sprint(seq), at(0)}))
+		n.inTxn(n.txn(5, 0, seq, rec{fmt.Sprint(seq), new(0)}))
 	}
 	n.restart()
 	fast := &fastClock{Manual: n.clock}

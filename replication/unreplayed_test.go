@@ -20,7 +20,7 @@ func TestUnreadableRecoveryPointTakesOnePartitionOffline(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.append(n.batch(5, 0, rec{value: "precious"}))
-	n.append(n.batch(6, 0, rec{"staged", at(100)}))
+	n.append(n.batch(6, 0, rec{"staged", new(100)}))
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}

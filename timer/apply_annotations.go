@@ -64,7 +64,7 @@ func (ap *applier) applyEnding(d *staging.Decision, at entry.Position, record []
 
 // remember gives an ID to an ended record. has is the result of lookupID.
 func (ap *applier) remember(id string, has *idChange, of entry.Position, memory string) {
-	m := idChange{Entry: entry.Entry{Key: entry.Key{Position: of}}, ended: memory}
+	m := idChange{Position: of, ended: memory}
 	if memory == "" || has.isPending() || *has == m {
 		return
 	}

@@ -60,7 +60,7 @@ func TestIndexBacklogDoesNotThrottleSlowProducers(t *testing.T) {
 	const requests = 50
 	for range requests {
 		w.stage(0)
-		missing := entry.Key{Due: 1, Position: entry.Position{Epoch: 99}}
+		missing := entry.Key{Due: 1, Epoch: 99}
 		last, _ := w.operate(staging.Command{Op: staging.OpCancel, Key: missing})
 		for w.idle(); w.s.NowDone() < w.staging.End() || w.outcomes(last) == nil; w.idle() {
 			w.advance(1)

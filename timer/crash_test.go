@@ -3,6 +3,7 @@ package timer
 import (
 	"errors"
 	"flag"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -144,9 +145,7 @@ func (s *plainHistory) flush() {
 
 // acknowledge marks all staged records as durable.
 func (s *plainHistory) acknowledge() {
-	for v, due := range s.staged {
-		s.durable[v] = due
-	}
+	maps.Copy(s.durable, s.staged)
 	clear(s.staged)
 }
 

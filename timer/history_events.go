@@ -133,9 +133,10 @@ func (r *recorder) applyHistory(b batch.Batch) (history.Payload, error) {
 // noteDelivered reports a committed delivery, which was made at the given time.
 func (r *recorder) noteDelivered(d *staging.Delivered, at UnixMs) {
 	if len(d.ID) > 0 {
-		r.journal.Add(&history.Raw{ID: batch.WithoutQuotes(d.ID), Event: history.Event{
+		r.journal.Add(&history.Raw{
+			ID:   batch.WithoutQuotes(d.ID),
 			Kind: history.Delivered, Time: at, Position: d.Position, Due: d.Due, Offset: d.Offset,
-		}})
+		})
 	}
 }
 
@@ -159,10 +160,11 @@ func (s *Schedule) noteMissedRuns(e *deferredEntry, c *staging.Command, now Unix
 			last.regular = due
 		}
 	}
-	event := history.Raw{ID: batch.WithoutQuotes(c.ID), Event: history.Event{
+	event := history.Raw{
+		ID:   batch.WithoutQuotes(c.ID),
 		Kind: history.RunsMissed, Flags: history.Recurs, Time: now, Position: e.Position,
 		Due: last.regular,
-	}}
+	}
 	event.Position.Occurrence++
 	if c.Op == staging.OpNext {
 		event.NewDue = c.Due

@@ -46,9 +46,10 @@ func (h *optionsHistory) startWitness() {
 
 // witnessDelivery is called before the batch of a delivery is appended.
 func (h *optionsHistory) witnessDelivery(d staging.Delivered, id string) {
-	h.witness.deliveries[d.Position] = &witnessedDelivery{id: id, before: h.staging.End(), Event: history.Event{
+	h.witness.deliveries[d.Position] = &witnessedDelivery{
+		id: id, before: h.staging.End(),
 		Kind: history.Delivered, Time: h.now(), Position: d.Position, Due: d.Due, Offset: h.partitionLog.End() + d.Offset,
-	}}
+	}
 }
 
 // witnessCrash forgets what the logs have lost.
@@ -127,7 +128,7 @@ func (l *life) stage(a *modelRecord, at Offset) {
 			l.end(history.Replaced, 0, at)
 		}
 		l.record, l.scheduled, l.isSent, l.isPaused = a, a.first, false, false
-		l.key = entry.Key{Due: a.staged, Position: entry.Position{Epoch: a.epoch, Offset: at}}
+		l.key = entry.Key{Due: a.staged, Epoch: a.epoch, Offset: at}
 		l.add(history.Accepted, 0, at, 0)
 		l.events[len(l.events)-1].Expire = a.expire
 	}

@@ -198,7 +198,7 @@ func TestPauseKeepsAFirstDueTimeInThePast(t *testing.T) {
 	w := newHistoryFixture(t)
 	w.submit(batch.HeaderScheduleID, "job", batch.HeaderScheduleEvery, "1000", batch.HeaderScheduleTs,
 		fmt.Sprint(int64(testNow-300)))
-	first := entry.Key{Due: testNow, Position: entry.Position{Epoch: w.epoch}}
+	first := entry.Key{Due: testNow, Epoch: w.epoch}
 	for _, op := range []staging.Op{staging.OpPauseRecord, staging.OpResumeRecord} {
 		w.operate(staging.Command{Op: op, Key: first, ID: []byte("job")})
 	}

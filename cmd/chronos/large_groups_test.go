@@ -98,7 +98,7 @@ func (g *largeGroups) store() {
 	g.commitInTransaction()
 
 	join := &kmsg.JoinGroupRequest{
-		Group: "classic", InstanceID: kmsg.StringPtr("i"), SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 60_000,
+		Group: "classic", InstanceID: new("i"), SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 60_000,
 		ProtocolType: "connect", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: largeAssignment}},
 	}
 	joined := g.send(join).(*kmsg.JoinGroupResponse)
@@ -135,7 +135,7 @@ func (g *largeGroups) commit(group string) error {
 
 func (g *largeGroups) commitInTransaction() {
 	p := g.send(&kmsg.InitProducerIDRequest{
-		TransactionalID: kmsg.StringPtr("x"), TransactionTimeoutMillis: 3_600_000, ProducerID: -1, ProducerEpoch: -1,
+		TransactionalID: new("x"), TransactionTimeoutMillis: 3_600_000, ProducerID: -1, ProducerEpoch: -1,
 	}).(*kmsg.InitProducerIDResponse)
 	g.must("init", kerr.ErrorForCode(p.ErrorCode))
 	g.must("add the group", kerr.ErrorForCode(g.send(&kmsg.AddOffsetsToTxnRequest{

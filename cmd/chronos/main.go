@@ -57,8 +57,7 @@ func exitWithError(stderr io.Writer, err error) {
 	} else {
 		_, _ = stderr.Write(line) // The exit code still reports the failure.
 	}
-	var usageErr *usage.Error
-	if errors.As(err, &usageErr) {
+	if _, ok := errors.AsType[*usage.Error](err); ok {
 		os.Exit(exitUsage)
 	}
 	os.Exit(exitFailed)

@@ -181,11 +181,11 @@ func TestAssignorsAreVotedFor(t *testing.T) {
 	}
 	for _, m := range []*client{a, b} {
 		r := m.request()
-		r.Assignor = ptr("range")
+		r.Assignor = new("range")
 		wantErr(t, w.beat(r).Err, nil)
 	}
 	r := c.request()
-	r.Assignor = ptr("uniform")
+	r.Assignor = new("uniform")
 	wantErr(t, w.beat(r).Err, nil)
 	w.topics.set("payments", 5)
 	converge(a, b, c)
@@ -201,7 +201,7 @@ func TestDescribe(t *testing.T) {
 	w := newHarness(t)
 	a := w.static("a", "i")
 	r := a.request()
-	r.RackID, r.TopicRegex = ptr("r1"), ptr("pay.*")
+	r.RackID, r.TopicRegex = new("r1"), new("pay.*")
 	wantErr(t, w.beat(r).Err, nil)
 	all := assignor.Assignment{{
 		Topic: w.topics.topics["orders"].ID, Partitions: []int32{0, 1, 2, 3},
@@ -264,9 +264,9 @@ func TestCheckOffsets(t *testing.T) {
 		commit, fetch error
 	}{
 		{"a", 1, nil, nil, nil},
-		{"a", 1, ptr("i"), nil, nil},
-		{"a", 1, ptr("j"), ErrUnknownMember, nil},
-		{"b", 1, ptr("i"), ErrFencedInstanceID, ErrUnknownMember},
+		{"a", 1, new("i"), nil, nil},
+		{"a", 1, new("j"), ErrUnknownMember, nil},
+		{"b", 1, new("i"), ErrFencedInstanceID, ErrUnknownMember},
 		{"a", 0, nil, ErrStaleMemberEpoch, ErrStaleMemberEpoch},
 		{"a", 2, nil, ErrStaleMemberEpoch, ErrStaleMemberEpoch},
 		{"a", -1, nil, ErrStaleMemberEpoch, ErrStaleMemberEpoch},

@@ -226,8 +226,6 @@ func wantErr(t *testing.T, got, want error) {
 	}
 }
 
-func ptr[T any](v T) *T { return &v }
-
 // converge lets all clients send heartbeats and revoke until the assignment is stable.
 func converge(clients ...*client) {
 	for range 3 * len(clients) {

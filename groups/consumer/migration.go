@@ -117,11 +117,9 @@ func (g *Group) Downgrade(topics Topics) (protocol string, members []ClassicMemb
 	}
 	for _, m := range sorted {
 		member := ClassicMember{
-			ClassicJoin: ClassicJoin{
-				MemberID: m.id, InstanceID: OrNull(m.instanceID),
-				Session: m.classic.session, Rebalance: m.rebalanceTimeout,
-				Protocols: m.classic.protocols, ClientID: m.clientID, ClientHost: m.clientHost,
-			},
+			MemberID: m.id, InstanceID: OrNull(m.instanceID),
+			Session: m.classic.session, Rebalance: m.rebalanceTimeout,
+			Protocols: m.classic.protocols, ClientID: m.clientID, ClientHost: m.clientHost,
 			Assignment: m.classicAssignment(topics),
 		}
 		for _, p := range m.classic.protocols {

@@ -117,7 +117,7 @@ func newModel(t *testing.T, seed uint64) *model {
 	}
 	for i, a := range m.actors {
 		if i%3 == 2 {
-			a.instance = ptr(fmt.Sprint("i", i))
+			a.instance = new(fmt.Sprint("i", i))
 		}
 		m.restartClient(a)
 	}
@@ -135,7 +135,7 @@ func (m *model) restartClient(a *actor) {
 	a.id = fmt.Sprint("m", m.made)
 	a.awaiting, a.removedAt = nil, 0
 	a.classic, a.eager = m.rng.IntN(3) == 0, m.rng.IntN(2) == 0
-	a.assignor = []*string{nil, ptr(assignor.NameUniform), ptr(assignor.NameRange)}[m.rng.IntN(3)]
+	a.assignor = []*string{nil, new(assignor.NameUniform), new(assignor.NameRange)}[m.rng.IntN(3)]
 	a.reset()
 }
 
@@ -152,7 +152,7 @@ func (m *model) act() {
 	case n < 47:
 		m.beat(a)
 	case n < 50:
-		a.assignor = ptr(m.w.o.Assignors[m.rng.IntN(len(m.w.o.Assignors))])
+		a.assignor = new(m.w.o.Assignors[m.rng.IntN(len(m.w.o.Assignors))])
 	case n < 62:
 		a.revokeSome(m.rng)
 	case n < 80:
@@ -188,10 +188,10 @@ func (a *actor) revokeSome(rng *rand.Rand) {
 }
 
 func (m *model) subscribe(a *actor) {
-	a.topics, a.regex = []string{}, ptr("")
+	a.topics, a.regex = []string{}, new("")
 	switch m.rng.IntN(4) {
 	case 0:
-		a.regex = ptr("(orders|returns)")
+		a.regex = new("(orders|returns)")
 	case 1:
 		a.topics = []string{"payments", "orders"}
 	default:

@@ -20,20 +20,19 @@ func TestRecordsMatchKafkaFormat(t *testing.T) {
 	w.g.epoch, w.g.targetEpoch, w.g.topicsHash = 7, 6, 0x0102030405060708
 	m := &member{
 		id: "m", epoch: 5, previousEpoch: 4, state: stateUnrevoked,
-		profile: profile{
-			instanceID: "i", clientID: "c", clientHost: "/h", rebalanceTimeout: 300 * time.Second,
-			assignor: "range",
-		},
+		instanceID: "i", clientID: "c", clientHost: "/h", rebalanceTimeout: 300 * time.Second,
+		assignor: "range",
 		target:   assignor.Assignment{{Topic: assignor.TopicID{1, 15: 2}, Partitions: []int32{0, 258}}},
 		revoking: assignor.Assignment{{Topic: assignor.TopicID{1, 15: 2}, Partitions: []int32{3}}},
 	}
 	w.g.subscribe(m, []string{"t", "s"}, "")
-	classic := &member{id: "c", profile: profile{
+	classic := &member{
+		id:               "c",
 		rebalanceTimeout: time.Second,
 		classic: &classicProfile{
 			session: 45 * time.Second, protocols: []Protocol{{"range", []byte{0, 1, 2}}},
 		},
-	}}
+	}
 	w.g.subscribe(classic, nil, "a+")
 	const topic = "01000000000000000000000000000002"
 	tests := []struct {
@@ -121,7 +120,7 @@ func sameRecords(a, b []Record) bool {
 func busyGroup(t *testing.T) *harness {
 	w := newHarness(t)
 	a, b, s := w.client("a", "orders"), w.client("b", "orders"), w.static("s", "i")
-	a.regex = ptr("pay.*")
+	a.regex = new("pay.*")
 	converge(a, b, s)
 	s.epoch = StaticLeaveEpoch
 	s.beat()

@@ -87,7 +87,7 @@ func TestStaticMemberLeavesForGood(t *testing.T) {
 	}
 	a.epoch, a.id, a.owned = JoinEpoch, "a2", nil
 	wantErr(t, a.beat().Err, nil)
-	errs, records := w.g.LeaveClassic(ClassicLeave{"", ptr("i")}) // an administrator removes it
+	errs, records := w.g.LeaveClassic(ClassicLeave{"", new("i")}) // an administrator removes it
 	wantErr(t, errs[0], nil)
 	w.store(records)
 	wantErr(t, a.beat().Err, ErrUnknownMember)
@@ -105,7 +105,7 @@ func TestAwayMemberReturnsUnderItsID(t *testing.T) {
 	a.epoch, a.owned = JoinEpoch, nil
 	a.beat()
 	a.want(1, 4)
-	a.instance = ptr("j")
+	a.instance = new("j")
 	a.epoch, a.owned = JoinEpoch, nil
 	wantErr(t, a.beat().Err, ErrInvalidRequest)
 }
@@ -116,7 +116,7 @@ func TestAnotherAssignorReassignsTheGroup(t *testing.T) {
 	w.topics.set("left", 3)
 	w.topics.set("right", 3)
 	a, b := w.client("a", "left", "right"), w.client("b", "left", "right")
-	a.instance = ptr("i")
+	a.instance = new("i")
 	restartWith := func(vote *string) {
 		a.epoch = StaticLeaveEpoch
 		a.beat()
@@ -128,13 +128,13 @@ func TestAnotherAssignorReassignsTheGroup(t *testing.T) {
 		partitions int
 	}{
 		{func() {}, 2, 3},
-		{func() { restartWith(ptr("uniform")) }, 2, 3},
-		{func() { restartWith(ptr("range")) }, 3, 4},
-		{func() { restartWith(ptr("range")) }, 3, 4},
+		{func() { restartWith(new("uniform")) }, 2, 3},
+		{func() { restartWith(new("range")) }, 3, 4},
+		{func() { restartWith(new("range")) }, 3, 4},
 		{w.restart, 3, 4},
 		{func() { restartWith(nil) }, 4, 3},
 		{func() { w.o.Assignors = []string{"range", "uniform"}; w.restart() }, 5, 4},
-		{func() { a.assignor = ptr("uniform") }, 6, 3},
+		{func() { a.assignor = new("uniform") }, 6, 3},
 	} {
 		c.change()
 		converge(a, b)

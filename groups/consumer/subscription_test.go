@@ -42,7 +42,7 @@ func TestTopicsChange(t *testing.T) {
 func TestRestartKeepsEpoch(t *testing.T) {
 	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
-	a.regex = ptr("ord.*")
+	a.regex = new("ord.*")
 	converge(a, b)
 	w.restart()
 	w.topics.version = 1
@@ -63,7 +63,7 @@ func TestRestartKeepsEpoch(t *testing.T) {
 func TestRegexFindsATopicLate(t *testing.T) {
 	w := newHarness(t)
 	a, b := w.client("a", "orders", "payments"), w.client("b")
-	b.regex = ptr("orders|payments")
+	b.regex = new("orders|payments")
 	converge(a, b)
 	w.topics.set("payments", 4)
 	converge(a, b)
@@ -83,7 +83,7 @@ func TestRegexFindsATopicLate(t *testing.T) {
 func TestRegex(t *testing.T) {
 	w := newHarness(t)
 	a := w.client("a")
-	a.regex = ptr("(?i)pay.*|orders")
+	a.regex = new("(?i)pay.*|orders")
 	a.beat()
 	a.want(1, 4)
 	w.topics.set("PAYMENTS", 2)
@@ -93,12 +93,12 @@ func TestRegex(t *testing.T) {
 	w.now = w.now.Add(regexRefreshInterval)
 	a.beat()
 	a.want(2, 6)
-	a.regex = ptr("orders")
+	a.regex = new("orders")
 	a.beat()
 	a.revoke()
 	a.beat()
 	a.want(3, 4)
-	a.regex = ptr("")
+	a.regex = new("")
 	a.beat()
 	a.revoke()
 	a.beat()
@@ -110,7 +110,7 @@ func TestRegexMatchesOnlyDescribedTopics(t *testing.T) {
 	w := newHarness(t)
 	w.topics.set("payments", 2)
 	a, b := w.client("a"), w.client("b", "other")
-	a.regex = ptr(".*")
+	a.regex = new(".*")
 	beat := func(r HeartbeatRequest, visible string, want int) {
 		t.Helper()
 		r.CanDescribe = func(topic string) bool { return topic == visible }
@@ -131,7 +131,7 @@ func TestRejectedHeartbeatAppliesSearch(t *testing.T) {
 	w := newHarness(t)
 	w.o.MaxSize = 1
 	a := w.client("a")
-	a.regex = ptr("orders|pay.*")
+	a.regex = new("orders|pay.*")
 	a.beat()
 	a.want(1, 4)
 	w.topics.set("payments", 2)
@@ -162,7 +162,7 @@ func (c slowCatalog) All() iter.Seq2[string, assignor.Topic] {
 func TestSlowRegex(t *testing.T) {
 	w := newHarness(t)
 	a := w.client("a")
-	a.regex = ptr("orders|.*s1")
+	a.regex = new("orders|.*s1")
 	a.beat()
 	a.want(1, 4)
 	for i := range 3 * searchStride {
@@ -172,7 +172,7 @@ func TestSlowRegex(t *testing.T) {
 	at := w.moment()
 	at.Topics = slowCatalog{w.topics, func() { w.clock.Advance(searchMax / searchStride) }}
 	r := w.client("b").request()
-	r.TopicRegex = ptr(".*s2")
+	r.TopicRegex = new(".*s2")
 	_, err := w.g.Search(at, &r).Run(w.clock)
 	wantErr(t, err, ErrInvalidRegex)
 
@@ -195,7 +195,7 @@ func TestSlowRegex(t *testing.T) {
 func TestRestartWithRegex(t *testing.T) {
 	w := newHarness(t)
 	a := w.client("a")
-	a.regex = ptr("ord.*")
+	a.regex = new("ord.*")
 	a.beat()
 	a.want(1, 4)
 	w.restart()
@@ -241,8 +241,8 @@ func TestHeartbeatErrors(t *testing.T) {
 		text   string
 	}{
 		{"no member id", func(r *HeartbeatRequest) { r.MemberID = " " }, ErrInvalidRequest, "MemberId"},
-		{"blank instance", func(r *HeartbeatRequest) { r.InstanceID = ptr("") }, ErrInvalidRequest, "InstanceId"},
-		{"blank rack", func(r *HeartbeatRequest) { r.RackID = ptr(" ") }, ErrInvalidRequest, "RackId"},
+		{"blank instance", func(r *HeartbeatRequest) { r.InstanceID = new("") }, ErrInvalidRequest, "InstanceId"},
+		{"blank rack", func(r *HeartbeatRequest) { r.RackID = new(" ") }, ErrInvalidRequest, "RackId"},
 		{"no rebalance timeout", func(r *HeartbeatRequest) { r.RebalanceTimeout = -1 }, ErrInvalidRequest, "Rebalance"},
 		{"no partitions", func(r *HeartbeatRequest) { r.Owned = nil }, ErrInvalidRequest, "TopicPartitions"},
 		{"no subscription", func(r *HeartbeatRequest) { r.TopicNames = nil }, ErrInvalidRequest, "SubscribedTopic"},
@@ -250,24 +250,24 @@ func TestHeartbeatErrors(t *testing.T) {
 			r.MemberID, r.MemberEpoch = "a", -2
 		}, ErrInvalidRequest, "null"},
 		{"epoch", func(r *HeartbeatRequest) { r.MemberEpoch = -3 }, ErrInvalidRequest, "MemberEpoch"},
-		{"assignor", func(r *HeartbeatRequest) { r.Assignor = ptr("sticky") }, ErrUnsupportedAssignor, "uniform, range"},
-		{"no assignor", func(r *HeartbeatRequest) { r.Assignor = ptr("") }, ErrUnsupportedAssignor, "uniform, range"},
-		{"regex", func(r *HeartbeatRequest) { r.TopicRegex = ptr("a(") }, ErrInvalidRegex, "`a(`"},
-		{"half a regex", func(r *HeartbeatRequest) { r.TopicRegex = ptr("a)|(b") }, ErrInvalidRegex, "`a)|(b`"},
-		{"lookahead", func(r *HeartbeatRequest) { r.TopicRegex = ptr("(?!a)b") }, ErrInvalidRegex, "(?!"},
-		{"large regex", func(r *HeartbeatRequest) { r.TopicRegex = ptr("(abcdefgh){999}") }, ErrInvalidRegex, "instructions"},
+		{"assignor", func(r *HeartbeatRequest) { r.Assignor = new("sticky") }, ErrUnsupportedAssignor, "uniform, range"},
+		{"no assignor", func(r *HeartbeatRequest) { r.Assignor = new("") }, ErrUnsupportedAssignor, "uniform, range"},
+		{"regex", func(r *HeartbeatRequest) { r.TopicRegex = new("a(") }, ErrInvalidRegex, "`a(`"},
+		{"half a regex", func(r *HeartbeatRequest) { r.TopicRegex = new("a)|(b") }, ErrInvalidRegex, "`a)|(b`"},
+		{"lookahead", func(r *HeartbeatRequest) { r.TopicRegex = new("(?!a)b") }, ErrInvalidRegex, "(?!"},
+		{"large regex", func(r *HeartbeatRequest) { r.TopicRegex = new("(abcdefgh){999}") }, ErrInvalidRegex, "instructions"},
 		{"long regex", func(r *HeartbeatRequest) {
-			r.TopicRegex = ptr(strings.Repeat("a", 500_000))
+			r.TopicRegex = new(strings.Repeat("a", 500_000))
 		}, ErrInvalidRegex, "the expression has 500000 bytes, but the limit is 16384"},
 		{"long regex that ends too early", func(r *HeartbeatRequest) {
-			r.TopicRegex = ptr("[" + strings.Repeat("ä", 8_000))
+			r.TopicRegex = new("[" + strings.Repeat("ä", 8_000))
 		}, ErrInvalidRegex, "missing closing ]"},
 		{"long assignor", func(r *HeartbeatRequest) {
-			r.Assignor = ptr(strings.Repeat("a", 30_000))
+			r.Assignor = new(strings.Repeat("a", 30_000))
 		}, ErrUnsupportedAssignor, "uniform, range"},
 		{"long member id", func(r *HeartbeatRequest) { r.MemberID = strings.Repeat("m", 513) }, ErrInvalidRequest, "512"},
 		{"long instance id", func(r *HeartbeatRequest) {
-			r.InstanceID = ptr(strings.Repeat("i", 250))
+			r.InstanceID = new(strings.Repeat("i", 250))
 		}, ErrInvalidRequest, "249"},
 		{"large subscription", func(r *HeartbeatRequest) {
 			r.TopicNames = []string{strings.Repeat("t", 8<<20)}
@@ -320,7 +320,7 @@ func TestFullGroupTakesMembersBack(t *testing.T) {
 func TestStaleSearchIsIgnored(t *testing.T) {
 	w := newHarness(t)
 	a, b := w.client("a"), w.client("b")
-	a.regex, b.regex = ptr(".*"), ptr(".*")
+	a.regex, b.regex = new(".*"), new(".*")
 	slow, at := b.request(), w.moment()
 	at.Topics = &catalog{version: w.topics.version, topics: maps.Clone(w.topics.topics)}
 	search := w.g.Search(at, &slow)

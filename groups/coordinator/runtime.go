@@ -129,7 +129,7 @@ func (r *Runtime[E]) Add(fx *Effects, e E) error {
 	if err := fx.recordReservation(e, usage, fx.memory.ReserveNew(usage)); err != nil {
 		return err
 	}
-	r.ShardFor(e.ID()).mu.slots[e.ID()] = &slot[E]{entity: e, bill: bill{owner: fx.claimant}}
+	r.ShardFor(e.ID()).mu.slots[e.ID()] = &slot[E]{entity: e, owner: fx.claimant}
 	fx.Touch(e)
 	return nil
 }

@@ -50,7 +50,7 @@ func (d *Dispatcher) Count(
 	err := d.command(ctx, groupID, p, func(g *group, q *queue) error {
 		c = ledger.Cancellation{}
 		selected := map[batch.Offset]bool{} // in the last read, which may have been repeated
-		w := jobWalk{readPlan: readPlan{end: q.log.End(false)}, ids: ids, next: q.ledger.NextJob}
+		w := jobWalk{end: q.log.End(false), ids: ids, next: q.ledger.NextJob}
 		w.cutoffs = func(offset batch.Offset, other []byte) (entry.Cutoffs, error) {
 			if !bytes.HasPrefix(other, id) || !isPrefix && len(other) > len(id) {
 				return entry.Cutoffs{}, nil

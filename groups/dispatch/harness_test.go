@@ -90,10 +90,8 @@ func (c bubbleClock) Read() (time.Time, time.Duration) {
 
 func defaults() dispatch.Settings {
 	return dispatch.Settings{
-		Rules: ledger.Rules{
-			Lock: 30 * time.Second, DeliveryLimit: 5, LocksMax: 100, WaitingMax: ledger.WaitingMax, CanRenew: true,
-			BacklogMax: ledger.BacklogMax,
-		},
+		Lock: 30 * time.Second, DeliveryLimit: 5, LocksMax: 100, WaitingMax: ledger.WaitingMax, CanRenew: true,
+		BacklogMax:      ledger.BacklogMax,
 		DeadLetterTopic: "dlq", CopiesRecord: true,
 	}
 }

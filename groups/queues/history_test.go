@@ -10,8 +10,8 @@ import (
 
 func measuredJobs(ready, completed int64) []measurement {
 	return []measurement{
-		{Partition: Partition{Undelivered: ready, Totals: share.Totals{Accepted: completed}}},
-		{Partition: Partition{Undelivered: -1, Stats: share.Stats{Blocked: 2}}},
+		{Undelivered: ready, Totals: share.Totals{Accepted: completed}},
+		{Undelivered: -1, Blocked: 2},
 	}
 }
 

@@ -130,23 +130,21 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 	}
 	timeLimit, isQueue := n.o.Replicas.Image().TimeLimit(group)
 	return dispatch.Settings{
-		Rules: ledger.Rules{
-			Lock:          milliseconds(numbers[metadata.ShareLockDuration]),
-			DeliveryLimit: int16(numbers[metadata.ShareDeliveryLimit]),
-			LocksMax:      int(numbers[metadata.ShareRecordLocks]),
-			WaitingMax:    waitingMax,
-			BacklogMax:    backlogMax,
-			CanRenew:      !c.NoRenewal,
-			TimeLimit:     timeLimit,
-			OrdersByKey:   c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
-			IsUnique: c.Queue.IsUnique,
-			Keys: ledger.KeyRules{
-				IsFair: c.Queue.IsFair, Concurrency: c.Queue.KeyConcurrency,
-				Pace: flow.PaceOf(c.Queue.KeyRate, c.Queue.HasNoBurst),
-			},
-			Backoff: ledger.Backoff{
-				FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
-			},
+		Lock:          milliseconds(numbers[metadata.ShareLockDuration]),
+		DeliveryLimit: int16(numbers[metadata.ShareDeliveryLimit]),
+		LocksMax:      int(numbers[metadata.ShareRecordLocks]),
+		WaitingMax:    waitingMax,
+		BacklogMax:    backlogMax,
+		CanRenew:      !c.NoRenewal,
+		TimeLimit:     timeLimit,
+		OrdersByKey:   c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
+		IsUnique: c.Queue.IsUnique,
+		Keys: ledger.KeyRules{
+			IsFair: c.Queue.IsFair, Concurrency: c.Queue.KeyConcurrency,
+			Pace: flow.PaceOf(c.Queue.KeyRate, c.Queue.HasNoBurst),
+		},
+		Backoff: ledger.Backoff{
+			FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
 		},
 		ReadsCommitted: c.ReadsCommitted, IsQueue: isQueue,
 		CopiesRecord: !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
@@ -192,7 +190,7 @@ func (h host) Policy(group string) flow.Policy {
 	image := h.o.Replicas.Image()
 	c := &image.ShareConfig(group).Queue
 	policy := flow.Policy{
-		Limits: flow.Limits{Rate: c.Rate, Concurrency: c.Concurrency, HasNoBurst: c.HasNoBurst},
+		Rate: c.Rate, Concurrency: c.Concurrency, HasNoBurst: c.HasNoBurst,
 	}
 	for _, p := range c.Priorities {
 		if topic := image.Topic(p.Topic); topic != nil {

@@ -202,7 +202,7 @@ func (r *recaller) openTrails(ctx context.Context) (cursors []*trailCursor, _ er
 			return nil, err
 		}
 		cursors = append(cursors,
-			&trailCursor{of: key, TrailQuery: timer.TrailQuery{To: end.Next, For: r.index}})
+			&trailCursor{of: key, To: end.Next, For: r.index})
 	}
 	return cursors, nil
 }

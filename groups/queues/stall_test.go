@@ -59,7 +59,7 @@ func TestStall(t *testing.T) {
 	} {
 		s, from, until := stall{}, never, never
 		for second := range 1000 {
-			r := queueRound{ShareOverview: groups.ShareOverview{Members: 1, Subscribed: []string{"t"}}}
+			r := queueRound{Members: 1, Subscribed: []string{"t"}}
 			r.Topic, r.Undelivered = "t", 100
 			c.change(&r, second)
 			a := activityOf(&r.ShareOverview, r.httpWorkers, &r.config, []measurement{r.measurement})

@@ -32,7 +32,7 @@ func TestTrend(t *testing.T) {
 }
 
 func TestANewBacklogKeepsItsMembersAndAttractsNone(t *testing.T) {
-	got := trend{}.next([]measurement{{}}, 0).next([]measurement{{Partition: Partition{End: 9, Undelivered: 9}}}, 1)
+	got := trend{}.next([]measurement{{}}, 0).next([]measurement{{End: 9, Undelivered: 9}}, 1)
 	if backlog, isListed := got.backlogs[share.Partition{}]; !isListed || backlog != 0 {
 		t.Errorf("the backlogs are %v", got.backlogs)
 	}

@@ -40,7 +40,7 @@ func TestAgeOfTheOldestReadyJob(t *testing.T) {
 		var w wait
 		for i, r := range rounds {
 			now, elapsed := r.second*1000, time.Duration(r.second)*time.Second
-			w.observe(&measurement{Partition: Partition{End: r.end}, state: r.state}, now)
+			w.observe(&measurement{End: r.end, state: r.state}, now)
 			if got := w.needsProbe(elapsed); got != (r.probed != nil) {
 				t.Errorf("%s, round %d: needs a probe: %v", name, i, got)
 			} else if got {
@@ -56,7 +56,7 @@ func TestAgeOfTheOldestReadyJob(t *testing.T) {
 func TestAMemberAttendsOnlyToItsTopics(t *testing.T) {
 	for topic, want := range map[string]time.Duration{"urgent": 0, "bulk": time.Hour} {
 		g := &groups.ShareOverview{ID: "g", Members: 1, Subscribed: []string{"urgent"}}
-		all, partitions := waits{{group: "g"}: {since: 1}}, []measurement{{Partition: Partition{Topic: topic}}}
+		all, partitions := waits{{group: "g"}: {since: 1}}, []measurement{{Topic: topic}}
 		if got := all.sum(g, partitions, false, 2, time.Hour).Unattended; got != want {
 			t.Errorf("%s has been unattended for %v, want %v", topic, got, want)
 		}

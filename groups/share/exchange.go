@@ -282,7 +282,7 @@ func (g *Group) Reset(
 	at consumer.Moment, newToken func() Token,
 ) (_ Write, dropped int64) {
 	next := version{
-		State: State{Next: start}, stateEpoch: newToken(), token: newToken(), leaderEpoch: epoch,
+		Next: start, stateEpoch: newToken(), token: newToken(), leaderEpoch: epoch,
 		account: g.accountOf(p, at.Topics), baseline: entry.Later(baseline, g.partition(p).baseline),
 	}
 	if s := g.partition(p); s.exists || g.isAdded(p) {

@@ -35,7 +35,7 @@ func (r *ratedGroup) start() bool {
 	r.serial++
 	q := &Exchange{
 		Changes: []Change{{FencingToken: r.token, Serial: r.serial, Totals: &Totals{Accepted: 1}}},
-		Flow:    &flow.Report{Limits: flow.Limits{Rate: r.rate}, Starts: 1},
+		Flow:    &flow.Report{Rate: r.rate, Starts: 1},
 	}
 	a, writes := r.Exchange(q, r.at(), r.newToken, false)
 	if r.NeedsStartBound(q) && !r.isAtLevel6 {
@@ -92,7 +92,7 @@ func TestABusyGroupStoresOneStartBoundASecond(t *testing.T) {
 func TestAStartBoundIsWrittenUntilItIsDurable(t *testing.T) {
 	r := &ratedGroup{fixture: newFixture(), rate: 1, isAtLevel6: true}
 	r.start()
-	q := &Exchange{Flow: &flow.Report{Limits: flow.Limits{Rate: 1}}}
+	q := &Exchange{Flow: &flow.Report{Rate: 1}}
 	for _, isDurable := range []bool{false, true} {
 		w := r.SaveStartBound()
 		if !r.NeedsStartBound(q) {

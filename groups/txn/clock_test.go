@@ -10,7 +10,7 @@ import (
 // Clock steps affect neither the transaction timeout nor the retention of a transactional ID.
 func TestTransactionsAndAWrongClock(t *testing.T) {
 	guarded := func(o *Options) {
-		o.Clock = clock.NewGuard(o.Clock, clock.GuardOptions{Limits: clock.Limits{Jump: time.Minute}})
+		o.Clock = clock.NewGuard(o.Clock, clock.GuardOptions{Jump: time.Minute})
 		o.IDRetention = 24 * time.Hour
 	}
 	for _, by := range []time.Duration{720 * time.Hour, -720 * time.Hour} {

@@ -77,7 +77,7 @@ func backUpOrders(w *workload.World) *orders {
 			w.Must(txn.EndTransaction(w.Ctx, name == "committed"))
 		}
 	}
-	o := &orders{store: store{location: w.TempDir()}}
+	o := &orders{location: w.TempDir()}
 	o.create(w).output()
 	w.Must(txn.EndTransaction(w.Ctx, kgo.TryAbort))
 	w.Await(func() error {

@@ -20,7 +20,7 @@ import (
 )
 
 // BullMQ and asynq are libraries on Redis. The target is therefore a Redis server, and a driver
-// program generates the load: integration/bench/bullmq or integration/bench/asynq. Both have these commands,
+// program generates the load: ./bullmq or ./asynq. Both have these commands,
 // which take the address of Redis and print a driverResult:
 //
 //	enqueue  adds jobs with --payload, until it has added --jobs or --seconds have passed
@@ -30,7 +30,7 @@ import (
 // --producers is the number of concurrent enqueue calls, and --batch that of the jobs in one of
 // BullMQ's calls. --workers is the number of workers, and each runs --concurrency jobs at once.
 //
-// The rows over HTTP run integration/bench/bullmq/chronos.js against ChronosDB. It has the command work,
+// The rows over HTTP run ./bullmq/chronos.js against ChronosDB. It has the command work,
 // and shares one more command with BullMQ's driver:
 //
 //	add      is like enqueue, but each of the --producers waits for one job at a time

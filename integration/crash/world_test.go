@@ -72,7 +72,7 @@ func newWorld(seed uint64) *world {
 	}
 	w.totals = newTotals()
 	for i := range w.models {
-		w.models[i] = &model{promise: promise{epoch: -1}}
+		w.models[i] = &model{epoch: -1}
 	}
 	return w
 }

@@ -29,7 +29,7 @@ func killInBurst(w *world) {
 	for n := range *timers {
 		// Partition 0 gets three of every eight records, so that its deliveries last long enough to
 		// interrupt.
-		write := history.Write{Key: history.Key{Number: n}, Partition: max(0, int32(n%8)-2), DueMs: due.UnixMilli()}
+		write := history.Write{Number: n, Partition: max(0, int32(n%8)-2), DueMs: due.UnixMilli()}
 		writes = append(writes, write)
 		records = append(records, workload.RecordOf(topic, write.Partition, write.Key, write.DueMs))
 		if len(records) == burstChunk || n == *timers-1 {

@@ -97,7 +97,7 @@ func recreateTopic(w *world) {
 	fill := func(producer int, dueMs int64) (writes []history.Write) {
 		var records []*kgo.Record
 		for n := range 4 * workload.Partitions {
-			write := history.Write{Key: history.Key{Producer: producer, Number: n}, Partition: int32(n % workload.Partitions)}
+			write := history.Write{Producer: producer, Number: n, Partition: int32(n % workload.Partitions)}
 			write.DueMs = dueMs * int64(n/workload.Partitions%2)
 			writes = append(writes, write)
 			records = append(records, workload.RecordOf(topic, write.Partition, write.Key, write.DueMs))

@@ -78,7 +78,7 @@ func repeatBatches(w *world) {
 	for _, isKill := range []bool{true, false} {
 		var requests []*kmsg.ProduceRequest
 		for range window {
-			write := history.Write{Key: history.Key{Number: len(writes)}}
+			write := history.Write{Number: len(writes)}
 			r := harness.Record(workload.ValueOf(write.Key, 0))
 			if write.Number%2 == 1 {
 				write.DueMs = workload.DueIn(workload.Ahead)
@@ -173,7 +173,7 @@ func repeatTransaction(w *world) {
 	third := mustSend(coordinator, end(second, false)).(*kmsg.EndTxnResponse).ProducerEpoch
 	mustSend(w.rawLeader, produce(3, third, 0))
 	mustSend(coordinator, end(third, true))
-	writes := []history.Write{{Key: history.Key{Number: 0}}, {Key: history.Key{Number: 3}}}
+	writes := []history.Write{{Number: 0}, {Number: 3}}
 	_, reads := w.AwaitWritten(rawName, writes)
 	w.Check(workload.OracleError("P", history.Phantom(writes, reads)), workload.OracleError("D", history.Duplicate(reads)))
 }

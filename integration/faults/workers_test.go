@@ -177,14 +177,14 @@ func (w *world) numbersOf(records []*kgo.Record) (numbers []int) {
 
 func numbered(numbers []int) (writes []history.Write) {
 	for _, n := range numbers {
-		writes = append(writes, history.Write{Key: history.Key{Number: n}})
+		writes = append(writes, history.Write{Number: n})
 	}
 	return writes
 }
 
 func readsNumbered(numbers []int) (reads []history.Read) {
 	for _, n := range numbers {
-		reads = append(reads, history.Read{Key: history.Key{Number: n}})
+		reads = append(reads, history.Read{Number: n})
 	}
 	return reads
 }

@@ -142,8 +142,10 @@ func (a *application) declare(rng *rand.Rand, records []declaration) {
 }
 
 func (a *application) stepOf(d declaration, door string) step {
-	s := step{key: d.key, schedule: map[string]string{"id": d.id}, isTraced: true}
-	s.Op = &idoracle.Op{Kind: idoracle.Put, ID: d.id, Door: door, Content: fmt.Sprint("release", d.version)}
+	s := step{
+		key: d.key, schedule: map[string]string{"id": d.id}, isTraced: true,
+		Op: &idoracle.Op{Kind: idoracle.Put, ID: d.id, Door: door, Content: fmt.Sprint("release", d.version)},
+	}
 	a.plan.mu.Lock()
 	s.Value = a.plan.newValue()
 	a.plan.mu.Unlock()

@@ -288,7 +288,7 @@ func (r *run) startProducers(c *crew, transactor *producer) {
 		c.add(r.newRand(), startPauseMax, (&application{run: r}).start)
 	}
 	if r.has(largeJobs) {
-		c.add(r.newRand(), loadTime/2, (&largeProducer{producer: producer{run: r}}).produce)
+		c.add(r.newRand(), loadTime/2, (&largeProducer{run: r}).produce)
 	}
 	if r.has(pauses) {
 		c.add(r.newRand(), loadTime/4, r.pause)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"path"
@@ -95,9 +96,7 @@ func (w *witness) forward(addr string, to http.ResponseWriter, from *http.Reques
 	if response.StatusCode == http.StatusOK && (route == "receive" || route == "complete" || route == "fail") {
 		w.note(route == "fail", began, asked, answer)
 	}
-	for name, values := range response.Header {
-		to.Header()[name] = values
-	}
+	maps.Copy(to.Header(), response.Header)
 	to.WriteHeader(response.StatusCode)
 	_, _ = to.Write(answer) // The process may have been killed.
 }

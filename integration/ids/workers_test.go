@@ -97,7 +97,7 @@ func (r *run) report(rng *rand.Rand, send func() error, attempts ...idoracle.Att
 
 // noteFetch adds a fetch that ends now. After an error, a broker may still be working on it.
 func (r *run) noteFetch(group string, began idoracle.Time, overKafka bool, err error) {
-	f := idoracle.Fetch{Span: idoracle.Span{From: began, To: r.now()}, Group: group, IsExact: overKafka && err == nil}
+	f := idoracle.Fetch{From: began, To: r.now(), Group: group, IsExact: overKafka && err == nil}
 	switch {
 	case errors.Is(err, errNotSent):
 		return

@@ -141,8 +141,8 @@ func otherLists() (all []listAPI) {
 			request := r.key.Request()
 			v := reflect.ValueOf(request).Elem()
 			populate(v)
-			for i := range v.NumField() {
-				if f := v.Field(i); f.Kind() == reflect.Slice {
+			for _, f := range v.Fields() {
+				if f.Kind() == reflect.Slice {
 					f.Set(repeated(f.Index(0), n))
 				}
 			}

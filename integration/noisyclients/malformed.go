@@ -86,8 +86,8 @@ func validRequests() (all [][]byte) {
 func populate(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
-			if f := v.Field(i); f.CanSet() {
+		for _, f := range v.Fields() {
+			if f.CanSet() {
 				populate(f)
 			}
 		}

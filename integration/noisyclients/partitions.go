@@ -132,7 +132,7 @@ func (e *scaleTest) write(ctx context.Context) error {
 	e.rounds++
 	for n := 0; n < int(e.topics*e.partitions)*recordsEach && ctx.Err() == nil; n++ {
 		w := history.Write{
-			Key: history.Key{Producer: e.rounds, Number: n}, Partition: int32(n / recordsEach),
+			Producer: e.rounds, Number: n, Partition: int32(n / recordsEach),
 			DueMs: dues[n%recordsEach],
 		}
 		r := &kgo.Record{

@@ -21,7 +21,7 @@ func topics() []scenario {
 						r.Version, r.AllowAutoTopicCreation = 4, true
 						for i := range 100 {
 							t := kmsg.NewMetadataRequestTopic()
-							t.Topic = kmsg.StringPtr(fmt.Sprintf("asked-for-%d-%d", n, i))
+							t.Topic = new(fmt.Sprintf("asked-for-%d-%d", n, i))
 							r.Topics = append(r.Topics, t)
 						}
 						return frame(r)

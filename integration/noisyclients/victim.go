@@ -108,7 +108,7 @@ func (v *victim) acknowledged(n int, sent time.Time, err error) {
 		return
 	}
 	v.mu.waits = append(v.mu.waits, wait{sent, time.Since(sent)})
-	v.mu.written = append(v.mu.written, history.Write{Key: history.Key{Number: n}})
+	v.mu.written = append(v.mu.written, history.Write{Number: n})
 }
 
 // consume reads records until ctx ends.
@@ -135,7 +135,7 @@ func (v *victim) recordReads(ctx context.Context, fetches kgo.Fetches) {
 			v.mu.failed = fmt.Errorf("offset %d holds an unexpected record: %.40q", r.Offset, r.Key)
 			continue
 		}
-		v.mu.reads = append(v.mu.reads, history.Read{Key: history.Key{Number: n}, Offset: r.Offset})
+		v.mu.reads = append(v.mu.reads, history.Read{Number: n, Offset: r.Offset})
 	}
 }
 

@@ -20,7 +20,7 @@ func TestInvalidRunIsNotAFailure(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(bin, "..test"), []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		one := trial{seeded: seeded{dir: ".", name: "TestKill", flag: sharedFlag}}
+		one := trial{dir: ".", name: "TestKill", flag: sharedFlag}
 		err := r.try(context.Background(), &one, 1)
 		if (err == nil) != want || (one.invalid == 1) != want || one.seeds != 0 {
 			t.Errorf("%q: %v, %+v; want it counted as invalid: %v", output, err, one, want)
@@ -29,7 +29,7 @@ func TestInvalidRunIsNotAFailure(t *testing.T) {
 }
 
 func TestAFailureStopsOnlyItsTest(t *testing.T) {
-	trials := []*trial{{seeded: seeded{dir: ".", name: "TestA"}}, {seeded: seeded{dir: ".", name: "TestB"}}}
+	trials := []*trial{{dir: ".", name: "TestA"}, {dir: ".", name: "TestB"}}
 	err := newRunner(t.TempDir(), trials).run(t.Context(), 1) // Both fail, because their binary is missing.
 	if err == nil || !trials[0].failed || !trials[1].failed {
 		t.Errorf("run returned %v after %+v and %+v", err, trials[0], trials[1])

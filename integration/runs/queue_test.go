@@ -154,7 +154,7 @@ func (q *queue) change(s *harness.Server, request object) (string, error) {
 
 // read adds a view of a run to the history.
 func (q *queue) read(s *harness.Server, id string) (*runoracle.Run, error) {
-	v := &runoracle.View{Run: runoracle.Run{ID: id}, Asked: time.Now()}
+	v := &runoracle.View{ID: id, Asked: time.Now()}
 	err := q.call(q.t.Context(), s, "GET /queues/{}/run?values=true&id="+id, nil, &v.Run)
 	if err != nil && !errors.Is(err, errNotFound) {
 		return nil, err

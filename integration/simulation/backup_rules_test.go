@@ -113,7 +113,7 @@ func TestACutHasATopicThatItsCoordinatorDidNotKnow(t *testing.T) {
 		if len(c.created) != 2 {
 			c.fail("the topic was not created")
 		}
-		c.finish("a record is acknowledged", c.submit(&write{message: message{topic: c.created[1]}}))
+		c.finish("a record is acknowledged", c.submit(&write{topic: c.created[1]}))
 		c.via, c.drops = m[2], nil
 		c.backUp()
 	})
@@ -205,7 +205,7 @@ func TestALeaderDiesWhileItsLogsAreRead(t *testing.T) {
 func (c *backupClient) shrinkAtFirstRead() {
 	fill := func() {
 		for range 12 {
-			for _, w := range []*write{toMain(0), {message: message{topic: offsetsTopic}, key: "k"}} {
+			for _, w := range []*write{toMain(0), {topic: offsetsTopic, key: "k"}} {
 				w.due, w.padding = c.now.Add(time.Second), 4000
 				c.finish("a record is acknowledged", c.submit(w))
 			}

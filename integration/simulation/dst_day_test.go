@@ -107,10 +107,10 @@ func (d *dstDay) run(t *testing.T) {
 	got := n.delivered()
 	for _, c := range d.crons {
 		var want []time.Time
-		for _, local := range strings.Fields(c.before) {
+		for local := range strings.FieldsSeq(c.before) {
 			want = append(want, d.at(t, local, d.before))
 		}
-		for _, local := range strings.Fields(c.after) {
+		for local := range strings.FieldsSeq(c.after) {
 			want = append(want, d.at(t, local, d.after))
 		}
 		if !slices.EqualFunc(got[c.cron], want, time.Time.Equal) {

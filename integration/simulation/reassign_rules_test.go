@@ -31,7 +31,7 @@ func withSpares(t *testing.T, history func(o *scenario, m []*machine)) {
 }
 
 func target(topic string, index int32, replicas ...int32) reassign.Target {
-	return reassign.Target{TopicPartition: reassign.TopicPartition{Topic: topic, Index: index}, Replicas: replicas}
+	return reassign.Target{Topic: topic, Index: index, Replicas: replicas}
 }
 
 func moving(o *scenario, targets ...reassign.Target) func(s *reassign.Service) (*reassign.Plan, error) {

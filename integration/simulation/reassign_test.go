@@ -84,7 +84,7 @@ func (o *scenario) disturb() {
 // randomTargets returns new brokers for some partitions of the main topic.
 func (o *scenario) randomTargets() (targets []reassign.Target) {
 	for _, index := range o.rng.Perm(4)[:1+o.rng.IntN(4)] {
-		target := reassign.Target{TopicPartition: reassign.TopicPartition{Topic: "main", Index: int32(index)}}
+		target := reassign.Target{Topic: "main", Index: int32(index)}
 		for _, i := range o.rng.Perm(len(o.machines))[:oneOf(o.rng, 3, 3, 3, 3, 3, 4)] {
 			target.Replicas = append(target.Replicas, o.machines[i].id)
 		}

@@ -20,7 +20,7 @@ type retrier struct {
 func (p *planner) newRetrier() *retrier {
 	id, err := p.nextProducerID()
 	p.noError(err)
-	return &retrier{writer: writer{id: id, origin: partition.NewOrigin()}}
+	return &retrier{id: id, origin: partition.NewOrigin()}
 }
 
 // send retries a batch until it is acknowledged, and returns its base offset. ok is false if the

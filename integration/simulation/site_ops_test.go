@@ -104,7 +104,7 @@ func (s *site) produce(w *write) {
 func (s *site) submit(w *write) *task { return s.client(func() { s.produce(w) }) }
 
 // toMain returns a plain write to a partition of the main topic.
-func toMain(index int32) *write { return &write{message: message{topic: mainTopic, index: index}} }
+func toMain(index int32) *write { return &write{topic: mainTopic, index: index} }
 
 // soon returns a due time that is now or within seconds, or rarely minutes ahead.
 func (s *site) soon() time.Time {
@@ -164,7 +164,7 @@ type payment struct {
 
 // pay starts a transaction with a plain record, a scheduled one in the next partition, and a committed offset.
 func (s *site) pay(from int32, commits bool) *task {
-	note := func() *write { return &write{message: message{topic: decisionsTopic}} }
+	note := func() *write { return &write{topic: decisionsTopic} }
 	t := &payment{commits: commits, began: note(), decided: note(), isEnded: note()}
 	debit, credit := toMain(from), toMain((from+1)%4)
 	credit.due, credit.hasCompanion = s.soon(), s.oneIn(3)
@@ -173,7 +173,7 @@ func (s *site) pay(from int32, commits bool) *task {
 			w.scheduleID, w.due = fmt.Sprint("x", len(s.payments)), s.now.Add(farAhead)
 		}
 	}
-	t.parts = []*write{debit, credit, {message: message{topic: offsetsTopic}, key: "k0"}}
+	t.parts = []*write{debit, credit, {topic: offsetsTopic, key: "k0"}}
 	s.payments = append(s.payments, t)
 	return s.client(func() {
 		t.producer = s.producerID()

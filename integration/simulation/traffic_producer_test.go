@@ -196,10 +196,8 @@ func (tr *traffic) append(p *producer, i int32, s *sent) (*progress.Ack, error) 
 
 // taken adds an accepted batch to the recent batches, which may be retried.
 func (o *outbox) taken(s *sent) {
-	for _, known := range o.recent {
-		if known == s {
-			return
-		}
+	if slices.Contains(o.recent, s) {
+		return
 	}
 	o.recent = append(o.recent, s)
 	if len(o.recent) > recentMax {
@@ -284,10 +282,7 @@ func (tr *traffic) newBatch(p *producer, i int32) *sent {
 	tr.noError(err)
 	box := &p.boxes[i]
 	s := &sent{b: b, seq: box.seq, raw: tr.encode(p.id, box.seq, records)}
-	box.seq = s.raw.LastSequence() + 1
-	if box.seq < 0 {
-		box.seq = 0
-	}
+	box.seq = max(s.raw.LastSequence()+1, 0)
 	box.queue = append(box.queue, s)
 	return s
 }

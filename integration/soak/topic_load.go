@@ -79,7 +79,7 @@ func (n *topicLoad) produce(ctx context.Context, perSecond int) error {
 	padding := strings.Repeat("x", valueBytes)
 	pace(ctx, perSecond, func(number int) {
 		w := history.Write{
-			Key:       history.Key{Producer: n.id, Number: number},
+			Producer: n.id, Number: number,
 			Partition: int32(number % partitions),
 		}
 		r := &kgo.Record{Partition: w.Partition}

@@ -90,7 +90,7 @@ func (b *bulk) round() error {
 		var records []*kgo.Record
 		for i := range roundRecords {
 			write := history.Write{
-				Key:       history.Key{Producer: producer, Number: b.rounds*roundRecords + i},
+				Producer: producer, Number: b.rounds*roundRecords + i,
 				Partition: int32(i % workload.Partitions),
 			}
 			if producer == scheduled {

@@ -22,8 +22,10 @@ type loaded struct {
 }
 
 func startUnderRelease(t *testing.T, commit string) loaded {
-	w := loaded{released: harness.BuildReleased(t, commit)}
-	w.Operator = &operator.Operator{World: workload.New(t, seeds.New(t), *operator.Timeout)}
+	w := loaded{
+		released: harness.BuildReleased(t, commit),
+		Operator: &operator.Operator{World: workload.New(t, seeds.New(t), *operator.Timeout)},
+	}
 	var err error
 	w.current, err = harness.Binary()
 	w.Must(err)

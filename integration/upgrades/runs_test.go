@@ -108,7 +108,7 @@ func startNode(t *testing.T, dataDir string) site {
 	c := harness.PrepareSingle(t)
 	args := []string{"--journal-size", "64MiB", "--max-downtime", "0"}
 	c.Brokers[0] = harness.Prepare(t, harness.Options{DataDir: dataDir, Args: args})
-	return site{Cold: operator.Cold{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}}
+	return site{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}
 }
 
 // TestWriteOldRuns writes an archive for TestOldRuns.

@@ -51,11 +51,12 @@ func goList(t *testing.T, args ...string) (rows [][]string) {
 // load reads this module's packages from source, and their dependencies from the build cache.
 func load(t *testing.T) *program {
 	t.Helper()
-	p := &program{fset: token.NewFileSet(), packages: map[string]*types.Package{}, Info: types.Info{
+	p := &program{
+		fset: token.NewFileSet(), packages: map[string]*types.Package{},
 		Types: map[ast.Expr]types.TypeAndValue{},
 		Defs:  map[*ast.Ident]types.Object{},
 		Uses:  map[*ast.Ident]types.Object{},
-	}}
+	}
 	// With this call, go test discards its cached result when a dependency changes.
 	if _, err := os.Stat("../../go.mod"); err != nil {
 		t.Fatal(err)

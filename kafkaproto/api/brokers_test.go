@@ -20,7 +20,7 @@ func TestBrokerWithoutListener(t *testing.T) {
 	}}
 	topic, hosts := v.Image.Topic("topic-0"), map[int32]string{1: "one", 2: "two"}
 	for version, missing := range map[int16]*kerr.Error{5: kerr.LeaderNotAvailable, 6: kerr.ListenerNotFound} {
-		c := &call{s: s, session: NewSession(""), Header: Header{Key: metadataKey, Version: version}}
+		c := &call{s: s, session: NewSession(""), Key: metadataKey, Version: version}
 		out := &kmsg.MetadataResponse{Topics: []kmsg.MetadataResponseTopic{s.describeTopic(c, topic)}}
 		s.describeBrokers(c, out)
 		listed := ""

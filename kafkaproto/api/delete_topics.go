@@ -50,7 +50,7 @@ func (s *Service) deleteTopics(c *call, r *kmsg.DeleteTopicsRequest) (Reply, err
 			}
 			if err == nil {
 				to.TopicID = found[i].topic.ID
-				to.Topic = kmsg.StringPtr(found[i].topic.Name)
+				to.Topic = new(found[i].topic.Name)
 				if err = (mutationQuota{c, w, 5}).charge(len(found[i].topic.Partitions)); err == nil {
 					err = s.deleteTopic(ctx, found[i].topic)
 					c.auditTopic(err, acl.Delete, *to.Topic, "topic deleted")

@@ -24,7 +24,7 @@ func TestDescribeTopicPartitionsPagination(t *testing.T) {
 				r.Topics = append(r.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 			}
 			var got []string
-			for pages := 0; pages < 10; pages++ {
+			for range 10 {
 				out := b.do(r).(*kmsg.DescribeTopicPartitionsResponse)
 				in := 0
 				for _, topic := range out.Topics {

@@ -51,7 +51,7 @@ func TestJoinGroup(t *testing.T) {
 	for version := int16(0); version <= 9; version++ {
 		b := newFixture(t)
 		r := populated(t, 11, version, [16]byte{}).(*kmsg.JoinGroupRequest)
-		r.InstanceID, r.Reason = kmsg.StringPtr("i"), kmsg.StringPtr("because")
+		r.InstanceID, r.Reason = new("i"), new("because")
 		out := b.do(r).(*kmsg.JoinGroupResponse)
 		if out.ErrorCode != 0 || out.Generation != 5 || out.MemberID != "member-1" || *out.Protocol != "range" ||
 			len(out.Members) != 1 || string(out.Members[0].ProtocolMetadata) != "meta" {
@@ -180,7 +180,7 @@ func TestSyncGroup(t *testing.T) {
 	for version := int16(0); version <= 5; version++ {
 		b := newFixture(t)
 		r := populated(t, 14, version, [16]byte{}).(*kmsg.SyncGroupRequest)
-		r.ProtocolType, r.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
+		r.ProtocolType, r.Protocol = new("consumer"), new("range")
 		out := b.do(r).(*kmsg.SyncGroupResponse)
 		if out.ErrorCode != 0 || string(out.MemberAssignment) != "assigned" {
 			t.Errorf("v%d: %+v", version, out)

@@ -95,7 +95,7 @@ func TestAnIsolatedBrokerClosesAtRepeatedLookups(t *testing.T) {
 func TestAnIsolatedBrokerNamesNoControllerAndCreatesNoTopic(t *testing.T) {
 	s := serviceWithView(isolatedView(t))
 	for _, r := range []*kmsg.MetadataRequest{lookupOf(), lookupOf("new")} {
-		c := &call{s: s, session: NewSession(""), Header: Header{Key: metadataKey, Version: 3}}
+		c := &call{s: s, session: NewSession(""), Key: metadataKey, Version: 3}
 		out := &kmsg.MetadataResponse{}
 		s.appendTopics(c, out, r)
 		s.describeBrokers(c, out)

@@ -167,7 +167,7 @@ func refuseMetadata(
 	for i := range r.Topics {
 		name := r.Topics[i].Topic
 		if name == nil {
-			name = kmsg.StringPtr("") // The name is nullable only from version 12.
+			name = new("") // The name is nullable only from version 12.
 		}
 		t := newTopic(name, r.Topics[i].TopicID)
 		t.ErrorCode = out.ErrorCode
@@ -313,7 +313,7 @@ func (s *Service) isWritableLocally(id metadata.TopicID, index int32) bool {
 }
 
 func (s *Service) describeTopic(c *call, t *metadata.Topic) kmsg.MetadataResponseTopic {
-	out := newTopic(kmsg.StringPtr(t.Name), t.ID)
+	out := newTopic(new(t.Name), t.ID)
 	out.IsInternal = t.Internal
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	v, byGroup := s.view(), map[metadata.ReplicaGroupID]groupPlacement{}

@@ -102,7 +102,7 @@ func benchMetadata(b *testing.B, s *Service, topics []kmsg.MetadataRequestTopic)
 	beganErr := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &began)
 	for b.Loop() {
 		r := &kmsg.MetadataRequest{Version: 12, Topics: topics}
-		reply, err := s.metadata(&call{s: s, session: &Session{}, Header: Header{Version: r.Version}}, r)
+		reply, err := s.metadata(&call{s: s, session: &Session{}, Version: r.Version}, r)
 		if err != nil {
 			b.Fatal(err)
 		}

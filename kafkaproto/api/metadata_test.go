@@ -20,7 +20,7 @@ func metadataRequest(version int16, names ...string) *kmsg.MetadataRequest {
 	r.Topics = []kmsg.MetadataRequestTopic{}
 	for _, name := range names {
 		t := kmsg.NewMetadataRequestTopic()
-		t.Topic = kmsg.StringPtr(name)
+		t.Topic = new(name)
 		r.Topics = append(r.Topics, t)
 	}
 	return r

@@ -87,7 +87,7 @@ func (s *Service) fetchOneGroup(
 		for _, p := range t.Partitions {
 			po := kmsg.NewOffsetFetchResponseTopicPartition()
 			po.Partition, po.Offset, po.LeaderEpoch = p.Partition, p.Offset, p.LeaderEpoch
-			po.Metadata = kmsg.StringPtr(p.Metadata)
+			po.Metadata = new(p.Metadata)
 			po.ErrorCode = c.codeOf(cmp.Or(a.Err, p.Err), aboutPartition(t.Topic, t.TopicID, p.Partition))
 			size.add(len(p.Metadata))
 			to.Partitions = append(to.Partitions, po)
@@ -215,7 +215,7 @@ func fetchedTopic(
 	for _, p := range t.Partitions {
 		po := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 		po.Partition, po.Offset, po.LeaderEpoch = p.Partition, p.Offset, p.LeaderEpoch
-		po.Metadata = kmsg.StringPtr(p.Metadata)
+		po.Metadata = new(p.Metadata)
 		po.ErrorCode = c.codeOf(cmp.Or(err, p.Err), aboutPartition(t.Topic, t.TopicID, p.Partition))
 		out.Partitions = append(out.Partitions, po)
 	}

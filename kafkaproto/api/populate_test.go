@@ -39,7 +39,7 @@ func populate(t testing.TB, request kmsg.Request, id [16]byte) {
 		}
 	case *kmsg.MetadataRequest:
 		topic := kmsg.NewMetadataRequestTopic()
-		topic.Topic = kmsg.StringPtr("t")
+		topic.Topic = new("t")
 		r.Topics = append(r.Topics, topic)
 	case *kmsg.InitProducerIDRequest:
 		r.ProducerID, r.ProducerEpoch = -1, -1
@@ -58,7 +58,7 @@ func populate(t testing.TB, request kmsg.Request, id [16]byte) {
 		r.Topics = append(r.Topics, topic)
 	case *kmsg.DeleteTopicsRequest:
 		r.TopicNames = []string{"t"}
-		r.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("t")}}
+		r.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}
 	case *kmsg.DescribeConfigsRequest:
 		r.IncludeSynonyms, r.IncludeDocumentation = true, true
 		r.Resources = []kmsg.DescribeConfigsRequestResource{
@@ -90,7 +90,7 @@ func populateTransaction(request kmsg.Request, id [16]byte) {
 	case *kmsg.TxnOffsetCommitRequest:
 		r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Group = "x", 5, 3, "g"
 		p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-		p.Offset, p.Metadata = 5, kmsg.StringPtr("m")
+		p.Offset, p.Metadata = 5, new("m")
 		r.Topics = []kmsg.TxnOffsetCommitRequestTopic{
 			{Topic: "t", TopicID: id, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{p}},
 		}
@@ -255,7 +255,7 @@ func populateGroup(request kmsg.Request, id [16]byte) {
 	case *kmsg.OffsetCommitRequest:
 		r.Group = "g"
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Offset, p.Metadata = 5, kmsg.StringPtr("m")
+		p.Offset, p.Metadata = 5, new("m")
 		r.Topics = []kmsg.OffsetCommitRequestTopic{
 			{Topic: "t", TopicID: id, Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}},
 		}

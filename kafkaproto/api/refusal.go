@@ -324,7 +324,7 @@ func (c *call) notice(about subject, record int, message string) {
 func (c *call) logTopicChange(message string, topic *metadata.Topic) {
 	c.s.o.ClientLog.Report(clientlog.Event{
 		Level: zapcore.InfoLevel, Message: message, Client: c.logClient(), API: c.s.rows[c.Key].name,
-		Resource: clientlog.Resource{Name: topic.Name, Partition: clientlog.None, Record: clientlog.None},
+		Name: topic.Name, Partition: clientlog.None, Record: clientlog.None,
 	})
 }
 

@@ -66,7 +66,7 @@ func makeInvalid(request kmsg.Request) {
 	case *kmsg.FindCoordinatorRequest:
 		r.CoordinatorType = 9
 	case *kmsg.InitProducerIDRequest:
-		r.TransactionalID = kmsg.StringPtr("x")
+		r.TransactionalID = new("x")
 	case *kmsg.DescribeClientQuotasRequest:
 		r.Components[0].EntityType = "group"
 	case *kmsg.AlterClientQuotasRequest:
@@ -76,7 +76,7 @@ func makeInvalid(request kmsg.Request) {
 	case *kmsg.UpdateFeaturesRequest:
 		r.FeatureUpdates[0].MaxVersionLevel = 9
 	case *kmsg.ListTransactionsRequest:
-		r.TransactionalIDPattern = kmsg.StringPtr("(")
+		r.TransactionalIDPattern = new("(")
 	}
 }
 
@@ -194,7 +194,7 @@ func TestRoutineTrafficIsNotLogged(t *testing.T) {
 		}
 	}
 	requested := populated(t, 3, 12, [16]byte{}).(*kmsg.MetadataRequest)
-	requested.Topics[0].Topic = kmsg.StringPtr("not-yet")
+	requested.Topics[0].Topic = new("not-yet")
 	l.do(requested)
 	if lines := l.lines(); len(lines) != 0 {
 		t.Errorf("the log has %v", lines)

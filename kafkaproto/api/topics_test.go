@@ -31,7 +31,7 @@ func TestCreateTopics(t *testing.T) {
 		{"internal name", 7, func(r *topic) { r.Topic = "__transaction_state" }, kerr.InvalidTopicException.Code},
 		{"exists", 7, func(r *topic) { r.Topic = "t" }, kerr.TopicAlreadyExists.Code},
 		{"config", 7, func(r *topic) {
-			r.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "no.such", Value: kmsg.StringPtr("1")}}
+			r.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "no.such", Value: new("1")}}
 		}, kerr.InvalidConfig.Code},
 		{"null config", 7, func(r *topic) {
 			r.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms"}}
@@ -116,7 +116,7 @@ func TestCreateTopicsPartitionLimit(t *testing.T) {
 func TestCreateTopicsShowsConfigs(t *testing.T) {
 	b := newFixture(t)
 	r := populated(t, 19, 5, [16]byte{}).(*kmsg.CreateTopicsRequest)
-	r.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms", Value: kmsg.StringPtr("5")}}
+	r.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms", Value: new("5")}}
 	out := b.do(r).(*kmsg.CreateTopicsResponse).Topics[0]
 	if out.NumPartitions != 1 || out.ReplicationFactor != 1 || len(out.Configs) != visibleConfigCount() {
 		t.Errorf("%+v", out)

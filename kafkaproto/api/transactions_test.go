@@ -25,7 +25,7 @@ func TestInitProducerIDOfTransactionalID(t *testing.T) {
 	for version := int16(0); version <= 5; version++ {
 		b := newFixture(t)
 		r := populated(t, 22, version, [16]byte{}).(*kmsg.InitProducerIDRequest)
-		r.TransactionalID, r.TransactionTimeoutMillis = kmsg.StringPtr("x"), 60_000
+		r.TransactionalID, r.TransactionTimeoutMillis = new("x"), 60_000
 		want := txn.InitRequest{TransactionalID: "x", Timeout: time.Minute, Expected: txn.NoProducer}
 		want.Principal = "User:ANONYMOUS"
 		if version >= 3 {
@@ -164,7 +164,7 @@ func TestListTransactions(t *testing.T) {
 	b := newFixture(t)
 	r := populated(t, 66, 2, [16]byte{}).(*kmsg.ListTransactionsRequest)
 	r.StateFilters, r.ProducerIDFilters = []string{"Ongoing", "what"}, []int64{5}
-	r.DurationFilterMillis, r.TransactionalIDPattern = 1500, kmsg.StringPtr("x|yy")
+	r.DurationFilterMillis, r.TransactionalIDPattern = 1500, new("x|yy")
 	out := b.do(r).(*kmsg.ListTransactionsResponse)
 	if out.ErrorCode != 0 || !slices.Equal(out.UnknownStateFilters, []string{"what"}) ||
 		len(out.TransactionStates) != 1 || out.TransactionStates[0].TransactionalID != "x" ||
@@ -176,7 +176,7 @@ func TestListTransactions(t *testing.T) {
 		!f.ID.MatchString("yy") || f.ID.MatchString("yyy") {
 		t.Errorf("coordinator got %+v", f)
 	}
-	r.TransactionalIDPattern = kmsg.StringPtr("(")
+	r.TransactionalIDPattern = new("(")
 	if out := b.do(r).(*kmsg.ListTransactionsResponse); out.ErrorCode != kerr.InvalidRegularExpression.Code {
 		t.Errorf("a broken pattern: %+v", out)
 	}
@@ -218,7 +218,7 @@ func transactional(t *testing.T, p txn.Producer) []byte {
 func (b *fixture) produceTxn(version int16, id [16]byte, batches ...[]byte) (codes []int16) {
 	b.t.Helper()
 	r := produce(version, id, batches[0])
-	r.TransactionID = kmsg.StringPtr("x")
+	r.TransactionID = new("x")
 	for i, raw := range batches[1:] {
 		r.Topics[0].Partitions = append(r.Topics[0].Partitions,
 			kmsg.ProduceRequestTopicPartition{Partition: int32(i + 1), Records: raw})

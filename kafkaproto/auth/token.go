@@ -186,7 +186,7 @@ func (o *OAuth) checkPurpose(audiences []string, header jose.Header, claims map[
 }
 
 func (o *OAuth) checkScopes(scopes []string) error {
-	for _, required := range strings.Fields(strings.ReplaceAll(o.Scope, ",", " ")) {
+	for required := range strings.FieldsSeq(strings.ReplaceAll(o.Scope, ",", " ")) {
 		if !slices.Contains(scopes, required) {
 			return refused(fmt.Sprintf("the token lacks the scope %q", required))
 		}

@@ -27,7 +27,7 @@ func (p *recorder) take() string {
 
 func refused(client, topic, cause string) Event {
 	return Event{
-		Message: "refused", Client: Client{ID: client}, Resource: Resource{Name: topic, Partition: None, Record: None},
+		Message: "refused", ID: client, Name: topic, Partition: None, Record: None,
 		Cause: cause,
 	}
 }

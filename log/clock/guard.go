@@ -55,7 +55,7 @@ type view struct {
 }
 
 // disabledView is the view of a disabled guard, which always trusts the wall clock.
-var disabledView = view{history: history{since: notSkewed}}
+var disabledView = view{since: notSkewed}
 
 // driftSlack is how far wall time must move relative to running time to trigger a check, and the
 // smallest adjustment reported as a Change. It equals the resolution of due times: delays are

@@ -9,7 +9,7 @@ func TestGuardDetectsJumps(t *testing.T) {
 	m := NewManual(start)
 	var change Change
 	g := NewGuard(m, GuardOptions{
-		Limits: Limits{Jump: time.Minute}, OnChange: func(c Change, _ time.Duration) { change = c },
+		Jump: time.Minute, OnChange: func(c Change, _ time.Duration) { change = c },
 	})
 	set := func(d time.Duration) { m.Set(m.Now().Add(d)) }
 	for i, c := range []struct {
@@ -48,7 +48,7 @@ func TestGuardDetectsJumps(t *testing.T) {
 // The correction of a delay must be exact, even after a tiny earlier adjustment of the clock.
 func TestGuardTracksSmallAdjustmentsWhileSkewed(t *testing.T) {
 	m := NewManual(start)
-	g := NewGuard(m, GuardOptions{Limits: Limits{Jump: time.Minute}})
+	g := NewGuard(m, GuardOptions{Jump: time.Minute})
 	set := func(d time.Duration) {
 		m.Set(m.Now().Add(d))
 		g.Now()
@@ -83,7 +83,7 @@ func TestElapsedAdvances(t *testing.T) {
 
 // BenchmarkNow compares the guard with the clock that it reads.
 func BenchmarkNow(b *testing.B) {
-	guard := NewGuard(Real(), GuardOptions{Limits: Limits{Jump: time.Minute}})
+	guard := NewGuard(Real(), GuardOptions{Jump: time.Minute})
 	for _, c := range []struct {
 		name  string
 		clock Clock

@@ -68,8 +68,8 @@ func (h *history) nowFor(keep time.Duration, now UnixMs) UnixMs {
 	}
 	cutoff := now.Add(-keep)
 	before := cutoff
-	for i := len(h.steps) - 1; i >= 0; i-- {
-		if s := h.steps[i]; s.From <= before && before < s.To {
+	for _, s := range slices.Backward(h.steps) {
+		if s.From <= before && before < s.To {
 			before = s.From - 1
 		}
 	}

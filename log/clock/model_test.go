@@ -76,7 +76,7 @@ const (
 
 func (w *guardWorld) start(last *Record) {
 	w.g = NewGuard(w.m, GuardOptions{
-		Limits: Limits{Jump: modelJump, Downtime: modelDowntime}, Boot: fmt.Sprint(w.m.boot), Last: last,
+		Jump: modelJump, Downtime: modelDowntime, Boot: fmt.Sprint(w.m.boot), Last: last,
 		OnChange: func(Change, time.Duration) {}, // save comes after each step
 	})
 	w.save()

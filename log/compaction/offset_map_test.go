@@ -17,7 +17,7 @@ func TestOffsetMapAgainstMap(t *testing.T) {
 	for range 50 {
 		m := NewOffsetMap(int64(rng.IntN(200*SlotBytes)), 1<<40)
 		want := map[string]batch.Offset{}
-		for o := batch.Offset(0); o < 1000; o++ {
+		for o := range batch.Offset(1000) {
 			key := fmt.Sprint(rng.IntN(300))
 			_, known := want[key]
 			if ok := m.Put([]byte(key), o); ok != (known || len(want) < m.Max()) {

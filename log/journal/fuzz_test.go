@@ -69,8 +69,7 @@ func FuzzOpen(f *testing.F) {
 		}
 		must(t, j.Close())
 		j, err = Open(o)
-		var corrupt *CorruptError
-		if errors.As(err, &corrupt) {
+		if _, ok := errors.AsType[*CorruptError](err); ok {
 			t.Fatalf("cannot reopen after a commit: %v", err)
 		}
 		must(t, err)

@@ -345,8 +345,8 @@ func (f *Faulty) OpenLog(name string) (LogFile, error) {
 		return nil, err
 	}
 	return &faultyLog{
-		faultyHandle: faultyHandle{fs: f, raw: file, path: cleanPath(name), size: file.Size},
-		inner:        file,
+		fs: f, raw: file, path: cleanPath(name), size: file.Size,
+		inner: file,
 	}, nil
 }
 

@@ -529,9 +529,10 @@ func (c *creation) clearStall(j *job) {
 
 // outline returns the manifest of a cut without its logs.
 func outline(taken *cut.Cut, id string) *Manifest {
-	m := &Manifest{Metadata: taken.Metadata, TopicDefaults: taken.TopicDefaults, Summary: Summary{
+	m := &Manifest{
+		Metadata: taken.Metadata, TopicDefaults: taken.TopicDefaults,
 		ID: id, ClusterID: taken.ClusterID, TakenAt: taken.TakenAt, PartitionCount: len(taken.Partitions),
-	}}
+	}
 	for _, p := range taken.Partitions {
 		if p.Index == 0 {
 			m.Topics++

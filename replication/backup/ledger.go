@@ -157,9 +157,7 @@ func (g *ledger) save(
 		return cmp.Or(bytes.Compare(a.TopicID[:], b.TopicID[:]), cmp.Compare(a.Index, b.Index))
 	})
 	data, err := encodeManifest(&Manifest{
-		Summary: Summary{
-			ClusterID: clusterID, TakenAt: now, PartitionCount: len(partitions), KeyID: keysOf(s).id(),
-		},
+		ClusterID: clusterID, TakenAt: now, PartitionCount: len(partitions), KeyID: keysOf(s).id(),
 		Partitions: partitions,
 	})
 	if err == nil {

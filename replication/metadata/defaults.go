@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -47,8 +48,8 @@ func inMs(name, text string) string {
 // conflict.
 func (t *Topic) EffectiveConfig(defaults ...map[string]string) (TopicConfig, error) {
 	set := map[string]string{}
-	for i := len(defaults) - 1; i >= 0; i-- {
-		maps.Copy(set, defaults[i])
+	for _, layer := range slices.Backward(defaults) {
+		maps.Copy(set, layer)
 	}
 	maps.Copy(set, t.Configs)
 	return ParseConfigs(set)

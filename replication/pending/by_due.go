@@ -43,7 +43,7 @@ func (l *lister) listByDue(
 		if err := l.updateIndex(indexCtx, part); err != nil {
 			return "", err
 		}
-		s := &dueSource{source: source{part: part, next: l.f.resume(part, after)}, rank: rank}
+		s := &dueSource{part: part, next: l.f.resume(part, after), rank: rank}
 		l.skip(&s.source)
 		if !s.isAtEnd() {
 			if err := l.fillByID(&s.source, &lookups); err != nil {

@@ -44,7 +44,7 @@ var (
 )
 
 func cancelIDAsLeader(ctx context.Context, n *leaderView, c IDCancellation) (idResult, error) {
-	r, parts := idResult{Result: Result{Done: true}}, slices.Collect(maps.Values(n.parts))
+	r, parts := idResult{Done: true}, slices.Collect(maps.Values(n.parts))
 	quietFrom := make([]entry.Position, len(parts))
 	err := inParallel(len(parts), n.atOnce, func(i int) (err error) {
 		switch p := parts[i]; {

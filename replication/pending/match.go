@@ -64,7 +64,7 @@ func (l *lister) count(part *partition.Partition, n int64) {
 		l.counts[last].Matched += n
 	} else if n > 0 {
 		l.counts = append(l.counts,
-			partitionMatches{Topic: part.Topic(), Partition: part.Index(), Outlook: Outlook{Matched: n}})
+			partitionMatches{Topic: part.Topic(), Partition: part.Index(), Matched: n})
 	}
 }
 

@@ -19,8 +19,8 @@ func sampleRecord() *record {
 	base := initialSnapshot([]MemberID{1, 2, 3})
 	base.removed, base.positions[7] = []removedMember{{id: 9, index: 1}}, Position{Ends: Ends{1, 2}, Bounds: "b"}
 	return &record{
-		header: header{member: 2, term: 3, vote: 1, commit: 4, durable: 5, fault: Corrupt, counts: []memberCount{{1, 6}}},
-		keep:   5, base: base,
+		member: 2, term: 3, vote: 1, commit: 4, durable: 5, fault: Corrupt, counts: []memberCount{{1, 6}},
+		keep: 5, base: base,
 		entries: []*pb.Entry{{Term: new(uint64(3)), Data: encodeMark(sampleDeltas, 100)}},
 	}
 }

@@ -164,9 +164,10 @@ func Create(o Options, s FirstState) error {
 		return err
 	}
 	own := &raftLog{Log: l}
-	_, err = own.write(&record{base: first, keep: first.index, header: header{
+	_, err = own.write(&record{
+		base: first, keep: first.index,
 		member: o.ID, term: s.Term, commit: first.index, durable: first.index,
-	}})
+	})
 	return errors.Join(err, l.Close())
 }
 

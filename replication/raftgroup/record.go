@@ -66,11 +66,11 @@ func decodeRecord(p []byte) (*record, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &record{header: header{
+	r := &record{
 		member: MemberID(d.number()), term: Term(d.number()), vote: MemberID(d.number()),
 		commit: Index(d.number()), durable: Index(d.number()), copying: Index(d.number()),
 		fault: Condition(d.Unsigned(uint64(StaleDisk))),
-	}}
+	}
 	for range d.count() {
 		r.counts = append(r.counts, memberCount{MemberID(d.number()), d.offset()})
 	}

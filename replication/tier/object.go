@@ -59,7 +59,7 @@ type Object struct {
 // NewObject describes whole batches with verified CRCs, which cover the offsets from base. It keeps
 // the slice until Put returns, and appends to it.
 func NewObject(batches []byte, base batch.Offset, sizes Sizes) (*Object, error) {
-	o := &Object{batches: batches, Entry: Entry{Base: base, End: base, MaxTime: batch.NoTimestamp}}
+	o := &Object{batches: batches, Base: base, End: base, MaxTime: batch.NoTimestamp}
 	for rest := batches; len(rest) > 0; {
 		b, after, err := batch.Next(rest)
 		if err != nil {

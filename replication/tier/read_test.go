@@ -39,7 +39,7 @@ func withObjects(t *testing.T, objects int, cacheBytes int64, test func(f *readF
 	synctest.Test(t, func(t *testing.T) {
 		f := &readFixture{t: t, bucket: &tiertest.Store{}}
 		s := New(Options{
-			Config: Config{Open: f.bucket.Open, CacheBytes: cacheBytes}, Clock: bubbleClock{clock.Real()},
+			Open: f.bucket.Open, CacheBytes: cacheBytes, Clock: bubbleClock{clock.Real()},
 			Logger: zap.NewNop(),
 		})
 		f.Partition = s.NewPartition(nil, "t", 0)

@@ -48,8 +48,8 @@ func withBacklog(t *testing.T, partitions, blocks, batchRecords int, test func(b
 		b.t, b.bucket = t, &tiertest.Store{}
 		open := func(context.Context) (objectstore.Store, error) { return oneFolder{b.bucket}, nil }
 		b.s = New(Options{
-			Config: Config{Open: open, CacheBytes: backlogCacheBytes, Sizes: testSizes},
-			Clock:  bubbleClock{clock.Real()}, Logger: zap.NewNop(),
+			Open: open, CacheBytes: backlogCacheBytes, Sizes: testSizes,
+			Clock: bubbleClock{clock.Real()}, Logger: zap.NewNop(),
 		})
 		defer b.s.Close()
 		for range blocks / 4 {

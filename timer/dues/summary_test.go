@@ -9,7 +9,7 @@ import (
 
 func recurring(n int) (entries []entry.Entry, keys []entry.Key) {
 	for i := range n {
-		k := entry.Key{Due: UnixMs(10 * i), Position: entry.Position{Offset: entry.Offset(i)}}
+		k := entry.Key{Due: UnixMs(10 * i), Offset: entry.Offset(i)}
 		entries, keys = append(entries, entry.Entry{Key: k, Flags: entry.Recurs}), append(keys, k)
 	}
 	return entries, keys

@@ -69,9 +69,10 @@ func newJournal() (*Journal, *memory) {
 
 // nth returns an event whose time and offset are n.
 func nth(n, ids int) *Raw {
-	return &Raw{ID: []byte(strconv.Itoa(n % ids)), Event: Event{
+	return &Raw{
+		ID:   []byte(strconv.Itoa(n % ids)),
 		Kind: Accepted, Time: UnixMs(n), Offset: Offset(n), Due: 7, Position: entry.Position{Epoch: 1, Offset: Offset(n)},
-	}}
+	}
 }
 
 // checkJournal stores total events in changes of up to changeMax, while old ones expire.
@@ -148,7 +149,7 @@ func TestNotesAreBoundedAndApartFromIDs(t *testing.T) {
 		j.Add(&note)
 		j.Add(&note) // A repeated archive has the note again.
 	}
-	j.Add(&Raw{ID: noteID(7), Event: Event{Kind: Accepted}})
+	j.Add(&Raw{ID: noteID(7), Kind: Accepted})
 	must(t, j.Flush(m))
 	notes, isTruncated, err := j.Notes(m, 7)
 	must(t, err)
@@ -196,7 +197,7 @@ func FuzzPayload(f *testing.F) {
 	p := Payload{Type: Archive, To: Ends{1, 2}, Since: 3, Previous: 4}
 	note := (&Note{Offset: 5, Data: []byte("why")}).Raw()
 	p.Add(&note)
-	p.Add(&Raw{ID: []byte("a"), Event: Event{Kind: Moved, Flags: ByOperator, Time: 9, Due: 5, NewDue: entry.Never}})
+	p.Add(&Raw{ID: []byte("a"), Kind: Moved, Flags: ByOperator, Time: 9, Due: 5, NewDue: entry.Never})
 	encoded := p.Take()
 	for n := range encoded {
 		f.Add(encoded[:n+1])

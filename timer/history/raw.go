@@ -26,7 +26,7 @@ type Raw struct {
 
 // Raw returns the stored form of the note.
 func (n *Note) Raw() Raw {
-	return Raw{Event: Event{Kind: noted, Time: n.Time}, ID: noteID(n.Offset), Data: n.Data}
+	return Raw{Kind: noted, Time: n.Time, ID: noteID(n.Offset), Data: n.Data}
 }
 
 // Note returns the note that r holds, if it holds one.
@@ -95,7 +95,7 @@ func (r *Raw) append(dst []byte) []byte {
 func eachRaw(p []byte, fn func(r *Raw) error) error {
 	var r Raw
 	for d := varint.NewReader(p); d.Len() > 0; {
-		r = Raw{Event: Event{Kind: Kind(d.Byte()), Flags: Flags(d.Unsigned(math.MaxUint16))}}
+		r = Raw{Kind: Kind(d.Byte()), Flags: Flags(d.Unsigned(math.MaxUint16))}
 		r.ID, r.Time = d.Text(math.MaxUint16), UnixMs(d.Signed())
 		r.Offset = Offset(d.Unsigned(math.MaxInt64))
 		if r.Kind == noted {

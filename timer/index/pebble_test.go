@@ -29,7 +29,7 @@ func openTestIndex(t testing.TB, fs vfs.FS) *Pebble {
 
 func entryAt(due UnixMs, epoch batch.LeaderEpoch, offset Offset) entry.Entry {
 	return entry.Entry{
-		Key:   entry.Key{Due: due, Position: entry.Position{Epoch: epoch, Offset: offset, Occurrence: 0}},
+		Due: due, Epoch: epoch, Offset: offset, Occurrence: 0,
 		Delta: int32(offset % 7), At: int32(offset % 1000), Length: 50, Flags: entry.Flags(offset % 2),
 	}
 }
@@ -46,14 +46,14 @@ func scanAll(t testing.TB, ix Index, p PartitionNumber, from entry.Key, limit in
 func TestKeysSortAsTheyCompare(t *testing.T) {
 	keys := []entry.Key{
 		entry.MinKey,
-		{Due: -5, Position: entry.Position{Epoch: 0, Offset: 7, Occurrence: 0}},
-		{Due: 0, Position: entry.Position{Epoch: 0, Offset: 0, Occurrence: 0}},
-		{Due: 0, Position: entry.Position{Epoch: 0, Offset: 0, Occurrence: 1}},
-		{Due: 0, Position: entry.Position{Epoch: 0, Offset: 1, Occurrence: 0}},
-		{Due: 0, Position: entry.Position{Epoch: 1, Offset: 0, Occurrence: 0}},
-		{Due: 1_900_000_000_000, Position: entry.Position{Epoch: 1, Offset: 255, Occurrence: 0}},
-		{Due: 1_900_000_000_000, Position: entry.Position{Epoch: 1, Offset: 256, Occurrence: 0}},
-		{Due: 1_900_000_000_000 + 1, Position: entry.Position{Epoch: 0, Offset: 0, Occurrence: 0}},
+		{Due: -5, Epoch: 0, Offset: 7, Occurrence: 0},
+		{Due: 0, Epoch: 0, Offset: 0, Occurrence: 0},
+		{Due: 0, Epoch: 0, Offset: 0, Occurrence: 1},
+		{Due: 0, Epoch: 0, Offset: 1, Occurrence: 0},
+		{Due: 0, Epoch: 1, Offset: 0, Occurrence: 0},
+		{Due: 1_900_000_000_000, Epoch: 1, Offset: 255, Occurrence: 0},
+		{Due: 1_900_000_000_000, Epoch: 1, Offset: 256, Occurrence: 0},
+		{Due: 1_900_000_000_000 + 1, Epoch: 0, Offset: 0, Occurrence: 0},
 		entry.MaxKey,
 	}
 	encode := func(k entry.Key) []byte { return appendEntryKey(nil, 3, k) }
@@ -81,7 +81,7 @@ func cmpInt(a, b int) int {
 }
 
 func TestIndexKeepsPartitionsApart(t *testing.T) {
-	low := entry.Key{Due: 4, Position: entry.Position{Epoch: 5, Offset: 6, Occurrence: 7}}
+	low := entry.Key{Due: 4, Epoch: 5, Offset: 6, Occurrence: 7}
 	ix := openTestIndex(t, vfs.NewCrash(1))
 	defer ix.Close()
 	partitions := []PartitionNumber{0, 1, 2, 255, 256, math.MaxUint64}
@@ -122,7 +122,7 @@ func TestIndexKeepsPartitionsApart(t *testing.T) {
 			t.Fatalf("limit 1: %v", got)
 		}
 		_, has, err := ix.Get(p, want[0].Key)
-		_, hasNot, err2 := ix.Get(p, entry.Key{Due: 10, Position: entry.Position{Epoch: 2, Offset: 101, Occurrence: 0}})
+		_, hasNot, err2 := ix.Get(p, entry.Key{Due: 10, Epoch: 2, Offset: 101, Occurrence: 0})
 		if !has || hasNot || err != nil || err2 != nil {
 			t.Fatalf("has %v %v, %v %v", has, hasNot, err, err2)
 		}
@@ -369,7 +369,7 @@ func TestCompactionsKeepUp(t *testing.T) {
 // addSublevel flushes a file that overlaps all others.
 func addSublevel(t *testing.T, ix *Pebble, due UnixMs) {
 	t.Helper()
-	c := Change{Add: []entry.Entry{{Key: entry.Key{Due: due}}, {Key: entry.Key{Due: entry.MaxKey.Due - due}}}}
+	c := Change{Add: []entry.Entry{{Due: due}, {Due: entry.MaxKey.Due - due}}}
 	if err := ix.Apply(1, &c); err != nil {
 		t.Fatal(err)
 	}

@@ -91,7 +91,7 @@ func (m *summaryModel) change(adds int) {
 	}
 	for range adds {
 		m.applied.Staging++
-		e := entry.Entry{Key: entry.Key{Position: entry.Position{Offset: m.applied.Staging}}}
+		e := entry.Entry{Offset: m.applied.Staging}
 		e.Due = UnixMs(m.r.Int64N(modelSpan))
 		if m.r.IntN(2) == 0 {
 			e.Due -= e.Due % (modelSpan / 5)

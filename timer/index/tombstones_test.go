@@ -19,7 +19,7 @@ func TestOnlyAMassCancellationGetsCompactionsOfItsOwn(t *testing.T) {
 	}
 	first, next := 0, 0
 	timeout := func(i int) (entry.Entry, string) {
-		key := entry.Key{Due: UnixMs(i), Position: entry.Position{Offset: Offset(i)}}
+		key := entry.Key{Due: UnixMs(i), Offset: Offset(i)}
 		return entry.Entry{Key: key, Length: 200}, fmt.Sprintf("%016x", uint64(i)*0x9e3779b97f4a7c15)
 	}
 	// change cancels the oldest timeouts and adds new ones, in a file of its own.

@@ -263,7 +263,7 @@ func TestNamesParseInEveryLetterCase(t *testing.T) {
 		"0 0 10 ? * NAMEL":  "sun mon tue wed thu fri sat",
 	}
 	for form, names := range forms {
-		for _, name := range strings.Fields(names) {
+		for name := range strings.FieldsSeq(names) {
 			want, err := Parse(strings.Replace(form, "NAME", name, 1), "")
 			if err != nil {
 				t.Fatal(err)

@@ -134,7 +134,7 @@ func (x *decision) begin(d *draft, workflow string, data json.RawMessage, at Uni
 }
 
 func (x *decision) signal(d *draft, r *Request) Result {
-	v := Value{Label: Label{Kind: KindSignal, Name: r.Name, Key: r.Key}, Data: r.Data}
+	v := Value{Kind: KindSignal, Name: r.Name, Key: r.Key, Data: r.Data}
 	_, isKnown := x.find(d, v.Label)
 	switch {
 	case isKnown:
@@ -249,7 +249,7 @@ func (x *decision) cancelChildren(d *draft) {
 
 // end stores a run's result, also in its parent, and cancels its open children.
 func (x *decision) end(d *draft, state State, result json.RawMessage) {
-	x.add(d, Value{Label: Label{Kind: KindResult}, Data: result})
+	x.add(d, Value{Kind: KindResult, Data: result})
 	x.setTurn(d, entry.Never)
 	d.State, d.Reason = state, ""
 	x.change.Ended = append(x.change.Ended, d.ID)

@@ -90,7 +90,7 @@ func TestOnlyRunControlsNeedTheirFormat(t *testing.T) {
 }
 
 func TestCommandsKeepTheirCause(t *testing.T) {
-	k := entry.Key{Due: testNow, Position: entry.Position{Epoch: 1, Offset: 2, Occurrence: 3}}
+	k := entry.Key{Due: testNow, Epoch: 1, Offset: 2, Occurrence: 3}
 	rule := Recurrence{Every: time.Second, Count: 4, Until: testNow + 5000}
 	want := []Command{
 		{Op: OpPauseRecord, Key: k, ID: []byte("a")},

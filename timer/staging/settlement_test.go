@@ -104,8 +104,8 @@ func TestStatesRoundTrip(t *testing.T) {
 func TestInspectStates(t *testing.T) {
 	got, err := InspectStates(settlementOfStates().Build(testNow))
 	want := States{AsOf: 99, Paused: true, Records: []RecordState{
-		{Key: entry.Key{Due: testNow, Position: at(1, 5, 0)}, Scheduled: testNow - 7, Moved: true, Paused: true},
-		{Key: entry.Key{Due: -3, Position: at(2, 1<<40, 9)}, Scheduled: -3, Committed: true},
+		{Due: testNow, Position: at(1, 5, 0), Scheduled: testNow - 7, Moved: true, Paused: true},
+		{Due: -3, Position: at(2, 1<<40, 9), Scheduled: -3, Committed: true},
 	}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, %v, want %+v", got, err, want)

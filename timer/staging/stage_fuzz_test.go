@@ -67,13 +67,12 @@ func FuzzStage(f *testing.F) {
 // checkRejection checks that err is an error that can be returned to a client.
 func checkRejection(t *testing.T, err error) {
 	t.Helper()
-	var record *batch.RecordError
 	for _, known := range []error{batch.ErrInvalid, compression.ErrBomb, compression.ErrBadCompression} {
 		if errors.Is(err, known) {
 			return
 		}
 	}
-	if !errors.As(err, &record) {
+	if _, ok := errors.AsType[*batch.RecordError](err); !ok {
 		t.Fatalf("err = %v", err)
 	}
 }

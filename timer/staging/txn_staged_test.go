@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -15,12 +16,7 @@ func inTxn(duplicates ...string) Plan {
 	p := plan()
 	p.Transactional, p.Split = true, true
 	p.IsDuplicate = func(id []byte) bool {
-		for _, d := range duplicates {
-			if d == string(id) {
-				return true
-			}
-		}
-		return false
+		return slices.Contains(duplicates, string(id))
 	}
 	return p
 }

@@ -50,9 +50,8 @@ func (w *Walker) Next() (e entry.Entry, d Decision, ok bool, err error) {
 		}
 	}
 	e = entry.Entry{
-		Key: entry.Key{Due: d.DeliverFrom(), Position: entry.Position{
-			Epoch: w.epoch, Offset: w.base + Offset(delta),
-		}},
+		Due:   d.DeliverFrom(),
+		Epoch: w.epoch, Offset: w.base + Offset(delta),
 		Delta:  delta,
 		At:     int32(span.Pos),
 		Length: int32(span.Len),

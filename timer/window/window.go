@@ -251,9 +251,8 @@ func (w *Window) Advance(now UnixMs) {
 		for i := range w.items {
 			v := &w.items[i].Value
 			e := entry.Entry{
-				Key: entry.Key{Due: w.items[i].Due, Position: entry.Position{
-					Epoch: v.epoch, Offset: v.offset, Occurrence: v.occurrence,
-				}},
+				Due:   w.items[i].Due,
+				Epoch: v.epoch, Offset: v.offset, Occurrence: v.occurrence,
 				Delta: v.delta, At: v.at, Length: v.length, Flags: v.flags,
 			}
 			if e, ok := w.resolve(e); ok {

@@ -32,7 +32,7 @@ func TestCursorPassesCompactedOffsets(t *testing.T) {
 	for codec := compression.None; codec <= compression.Zstd; codec++ {
 		data := slices.Concat(compacted(t, 0, codec), compacted(t, 10, codec), compacted(t, 20, codec),
 			compacted(t, 30, codec)[:70])
-		c := cursor{mark: mark{Next: 3, Sum: 7}} // Its record is gone, which is no sign of another history.
+		c := cursor{Next: 3, Sum: 7} // Its record is gone, which is no sign of another history.
 		var kept []record
 		err := c.read(&kmsg.FetchResponseTopicPartition{RecordBatches: data}, func(r record) error {
 			if !r.isSkipped {

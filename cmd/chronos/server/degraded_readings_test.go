@@ -14,7 +14,7 @@ func TestADegradedBrokerIsNamedWithItsRemedy(t *testing.T) {
 	disk := []topology.SlowDisk{{Node: 2, Flush: 700 * time.Millisecond, Others: time.Millisecond}}
 	drained := []topology.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true, IsDrained: true}}
 	behind := []topology.GroupReport{{
-		Leadership: topology.Leadership{IsConfirmed: true}, Members: []topology.MemberReport{{Node: 2}},
+		IsConfirmed: true, Members: []topology.MemberReport{{Node: 2}},
 	}}
 	for _, c := range []struct {
 		report     topology.Report

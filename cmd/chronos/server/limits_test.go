@@ -79,7 +79,7 @@ func TestRequestsAboveALimit(t *testing.T) {
 		"--offset-metadata-max-bytes=10")
 	transaction := func(ms int32) kmsg.Request {
 		return &kmsg.InitProducerIDRequest{
-			TransactionalID: kmsg.StringPtr("sink"), TransactionTimeoutMillis: ms, ProducerID: -1, ProducerEpoch: -1,
+			TransactionalID: new("sink"), TransactionTimeoutMillis: ms, ProducerID: -1, ProducerEpoch: -1,
 		}
 	}
 	join := func(group string, ms int32) kmsg.Request {
@@ -90,7 +90,7 @@ func TestRequestsAboveALimit(t *testing.T) {
 	commit := func(bytes int) kmsg.Request {
 		return &kmsg.OffsetCommitRequest{Group: "c", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
 			Topic: "orders", TopicID: s.replicas.Image().Topic("orders").ID,
-			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: kmsg.StringPtr(strings.Repeat("m", bytes))}},
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: new(strings.Repeat("m", bytes))}},
 		}}}
 	}
 	cases := []struct {

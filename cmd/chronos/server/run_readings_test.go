@@ -19,7 +19,7 @@ func TestOnlyTheFirstQueuesWithStalledRunsAreNamed(t *testing.T) {
 	if r := stalledRunsReading(all); r.Level != condition.Fine {
 		t.Errorf("without stalled runs, the condition is %+v", r)
 	}
-	for _, name := range strings.Fields("a b c d e f g") {
+	for name := range strings.FieldsSeq("a b c d e f g") {
 		all[name] = twoRuns(run.Stalled)
 	}
 	r := stalledRunsReading(all)

@@ -228,7 +228,7 @@ func (a *response) addDeliveries(
 		decompressor, nil)
 	for _, acquired := range p.AcquiredRecords {
 		for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {
-			d := delivery{Job: Job{TopicID: id, Delivery: acquired.DeliveryCount}}
+			d := delivery{TopicID: id, Delivery: acquired.DeliveryCount}
 			i, found := slices.BinarySearchFunc(read.Records, offset,
 				func(r *kgo.Record, offset int64) int { return cmp.Compare(r.Offset, offset) })
 			if found {

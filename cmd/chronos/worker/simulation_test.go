@@ -460,9 +460,9 @@ func (s *simulation) acquireLocked(r *request, a *response) {
 			if b.listed[index] && p.node == r.node && len(a.deliveries) < r.records && !record.isDone &&
 				max(record.lockEnd, record.readyAt) <= now && !b.isStopping {
 				record.deliveries, record.lockEnd, record.isInherited = record.deliveries+1, now+simLock, false
-				a.deliveries = append(a.deliveries, delivery{Job: Job{
+				a.deliveries = append(a.deliveries, delivery{
 					Record: &kgo.Record{Topic: "jobs", Partition: index, Offset: int64(offset)}, Delivery: record.deliveries,
-				}})
+				})
 			}
 			if record.deliveries == 0 {
 				break

@@ -155,7 +155,7 @@ func (l *jobList) checkRetry() error {
 // would reveal the content of dead letters.
 func (l *jobList) mayHideDeadJob() bool {
 	page, err := l.n.ListJobs(l.ctx, l.group, Query{
-		Filter: Filter{Topic: l.q.Topic, Content: Content{ScheduleID: l.q.ScheduleID}},
+		Topic: l.q.Topic, ScheduleID: l.q.ScheduleID,
 		States: []ledger.JobState{ledger.JobDead}, Limit: BulkMax,
 		Sees: func(op acl.Operation, topic string) bool {
 			return topic == l.DeadLetterTopic || l.q.Sees(op, topic)

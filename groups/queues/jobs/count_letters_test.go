@@ -34,9 +34,9 @@ func TestTally(t *testing.T) {
 		}
 	}
 	all.skipped = deadletter.Range(0, 8)
-	if !all.appliesTo(&letterPartition{end: 100, Progress: deadletter.Progress{Done: deadletter.Range(0, 9)}}) ||
-		all.appliesTo(&letterPartition{end: 100, Progress: deadletter.Progress{Done: deadletter.Range(0, 7)}}) ||
-		all.appliesTo(&letterPartition{end: 99, Progress: deadletter.Progress{Done: all.skipped}}) {
+	if !all.appliesTo(&letterPartition{end: 100, Done: deadletter.Range(0, 9)}) ||
+		all.appliesTo(&letterPartition{end: 100, Done: deadletter.Range(0, 7)}) ||
+		all.appliesTo(&letterPartition{end: 99, Done: all.skipped}) {
 		t.Error("a tally must apply exactly while the log and the finished offsets only grow")
 	}
 }

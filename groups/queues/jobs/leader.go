@@ -142,7 +142,7 @@ func (n *Service) newJobScan(ctx context.Context, group string, q *jobsRequest) 
 	if err != nil {
 		return nil, queues.LeaderError(err)
 	}
-	s := &jobScan{jobsResponse: jobsResponse{Next: q.From, Room: q.Room}, q: q, group: group, log: l}
+	s := &jobScan{Next: q.From, Room: q.Room, q: q, group: group, log: l}
 	s.isUnique = l.Settings(group).IsUnique
 	s.await = func(read func() error) error { return n.Dispatcher.AwaitRead(ctx, read) }
 	return s, nil

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -12,7 +11,7 @@ import (
 )
 
 func retrying(offset batch.Offset, at clock.UnixMs) *Job {
-	return &Job{Topic: "a", Job: dispatch.Job{State: ledger.JobWaiting, Offset: offset, FailedAt: at}}
+	return &Job{Topic: "a", State: ledger.JobWaiting, Offset: offset, FailedAt: at}
 }
 
 func TestFailuresWithoutATimeComeFirst(t *testing.T) {

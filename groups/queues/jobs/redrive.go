@@ -99,7 +99,7 @@ type redriveRun struct {
 
 // newRedrive prepares every kind of redrive. named is the topic that the caller has chosen, or "".
 func (d *deadLetters) newRedrive(o Redrive, named string) *redriveRun {
-	r := &redriveRun{deadLetters: d, o: o, isNamed: named != "", Redriven: Redriven{Topic: d.topic}}
+	r := &redriveRun{deadLetters: d, o: o, isNamed: named != "", Topic: d.topic}
 	if o.OwnTopicsOnly && named != "" {
 		r.Targets = []string{named}
 	} else if o.OwnTopicsOnly {

@@ -64,7 +64,7 @@ func (w words) addTo(h *History) {
 	case "steady", "elected":
 		for i, appended := range []Time{time.Second, h.Recovered} {
 			o := Op{Kind: Put, ID: fmt.Sprint("other", i), Value: fmt.Sprint("other", i), Deadline: 1}
-			j := Job{Run: Run{Value: o.Value}, Offset: int64(len(h.Jobs)), ID: o.ID, Appended: appended}
+			j := Job{Value: o.Value, Offset: int64(len(h.Jobs)), ID: o.ID, Appended: appended}
 			if w[0] == "elected" {
 				j.Epoch = int32(i)
 			}
@@ -164,7 +164,7 @@ func (w words) job(h *History) Job {
 }
 
 func (w words) attempts(h *History) (all []Attempt) {
-	a := Attempt{Run: Run{Value: w[1]}, Began: at(w[2]), Ended: at(w[2]) + time.Second/4}
+	a := Attempt{Value: w[1], Began: at(w[2]), Ended: at(w[2]) + time.Second/4}
 	for _, j := range h.Jobs {
 		if j.Position == w[1] && (a.Position == "" || !w.has("first")) {
 			a.Run, a.Offset = j.Run, j.Offset

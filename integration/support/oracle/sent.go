@@ -125,10 +125,8 @@ func (o *Oracle) Offer(b *Batch, nowMs int64, schedules bool) {
 		return // any further attempt is a duplicate
 	}
 	a := attempt{nowMs, schedules}
-	for _, known := range b.attempts {
-		if known == a {
-			return
-		}
+	if slices.Contains(b.attempts, a) {
+		return
 	}
 	b.attempts = append(b.attempts, a)
 }

@@ -134,7 +134,7 @@ func (r *Restored) Write() {
 	var records []*kgo.Record
 	for n := range int32(2 * Partitions) {
 		write := history.Write{
-			Key: history.Key{Producer: kinds, Number: len(r.added)}, Partition: n % Partitions,
+			Producer: kinds, Number: len(r.added), Partition: n % Partitions,
 		}
 		if n >= Partitions {
 			write.DueMs = DueIn(Ahead)

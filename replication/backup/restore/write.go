@@ -209,7 +209,7 @@ func (r *run) writeMetadata(clusterID string) error {
 		return err
 	}
 	disk := cluster.RestoredDisk{
-		Disk: cluster.Disk{FS: r.o.FS, Dir: r.o.DataDir}, Node: r.o.NodeID, Image: image,
+		FS: r.o.FS, Dir: r.o.DataDir, Node: r.o.NodeID, Image: image,
 		Positions: map[metadata.ReplicaGroupID]map[raftgroup.PartitionID]raftgroup.Position{},
 		Log:       log.Options{FS: r.o.FS, Clock: r.o.Clock},
 	}

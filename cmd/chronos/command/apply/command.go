@@ -63,7 +63,7 @@ type command struct {
 
 // New returns the chronos apply command.
 func New(clk clock.Clock) *cobra.Command {
-	c := &command{Command: remote.New(clk), server: server{clock: clk}}
+	c := &command{Command: remote.New(clk), clock: clk}
 	var paths []string
 	cmd := c.NewCommand(&cobra.Command{
 		Use:   "apply -f FILE",

@@ -150,7 +150,7 @@ func (r *reader) section(f field) {
 func (r *reader) resource(item *yaml.Node, isQueue bool) {
 	flags, before := pflag.NewFlagSet("", pflag.ContinueOnError), len(r.problems)
 	s := &resource{
-		entry: entry{line: item.Line, lines: map[string]int{}}, isQueue: isQueue,
+		line: item.Line, lines: map[string]int{}, isQueue: isQueue,
 		keys: []string{"name", "partitions", "replicas", "config"}, creation: queue.New(flags),
 	}
 	if isQueue {

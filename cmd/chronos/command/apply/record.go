@@ -57,7 +57,7 @@ type declared struct {
 func (r *reader) record(item *yaml.Node) {
 	keys := slices.Concat([]string{"topic", "key", "value", "header"},
 		slices.Sorted(maps.Keys(options)))
-	one, before := &declared{entry: entry{line: item.Line, lines: map[string]int{}}}, len(r.problems)
+	one, before := &declared{line: item.Line, lines: map[string]int{}}, len(r.problems)
 	one.fields.Value = []byte{}
 	for _, f := range r.fields(item, "id, topic and cron", foldRecordKey) {
 		one.lines[f.key] = f.line

@@ -54,7 +54,7 @@ type restoration struct {
 // NewRestore returns the chronos restore command.
 func NewRestore(c clock.Clock) *cobra.Command {
 	r := &restoration{
-		command: command{Command: remote.New(c), clock: c}, o: restore.Options{FS: vfs.OS(), Clock: c},
+		Command: remote.New(c), clock: c, o: restore.Options{FS: vfs.OS(), Clock: c},
 		nodeID: config.Default().NodeID,
 	}
 	cmd := &cobra.Command{

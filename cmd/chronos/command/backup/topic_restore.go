@@ -46,7 +46,7 @@ type topicRestoration struct {
 // NewTopicRestore returns the chronos topic restore command.
 func NewTopicRestore(c clock.Clock) *cobra.Command {
 	r := &topicRestoration{
-		command: command{Command: remote.New(c), clock: c}, timeout: backup.DefaultTimeout,
+		Command: remote.New(c), clock: c, timeout: backup.DefaultTimeout,
 	}
 	cmd := &cobra.Command{
 		Use:   "restore TOPIC LOCATION",

@@ -65,9 +65,7 @@ func (r *report) has(name string) bool {
 func (r *report) add(c overview.Condition) {
 	r.Status = health.StatusDegraded
 	r.Conditions = append(r.Conditions, health.Condition{
-		Condition: condition.Condition{
-			Name: c.Name, Level: c.Level, Summary: c.Summary, Remedy: c.Remedy,
-		},
+		Name: c.Name, Level: c.Level, Summary: c.Summary, Remedy: c.Remedy,
 		Seconds: c.Seconds, Broker: c.Broker,
 	})
 }

@@ -37,7 +37,7 @@ type change struct {
 }
 
 func (s *shareCommand) newQueueConfig() *cobra.Command {
-	c := &change{creation: creation{shareCommand: s}}
+	c := &change{shareCommand: s}
 	cmd := c.NewCommand(&cobra.Command{
 		Use:   "config NAME",
 		Short: "Change the settings of a queue, or show its configs",

@@ -91,9 +91,8 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 			var rejected []error
 			for i, group := range args {
 				var d httpapi.Share
-				var problem *httpapi.Problem
 				err := s.Request(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d)
-				if errors.As(err, &problem) {
+				if _, ok := errors.AsType[*httpapi.Problem](err); ok {
 					rejected = append(rejected, err)
 					continue
 				}

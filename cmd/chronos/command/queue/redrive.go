@@ -202,8 +202,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	if r.hasFilter && r.dryRun || r.isTopicUnread {
 		return r.countSelected(ctx, p)
 	}
-	count := httpapi.Redrive{AllGroups: r.body.AllGroups}
-	count.DryRun = true
+	count := httpapi.Redrive{AllGroups: r.body.AllGroups, DryRun: true}
 	if err := r.Request(ctx, "POST", r.path, count, &r.sum); err != nil {
 		return err
 	}

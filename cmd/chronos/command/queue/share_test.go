@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/groups/queues"
-	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -82,7 +81,7 @@ func TestShareJobCommands(t *testing.T) {
 	s, _, run := shareTranscript(t)
 	s.Shares.Fill()
 	s.Shares.Add("ordered", queues.Description{
-		State: "Empty", Partitions: []queues.Partition{{Topic: "mails", End: 3, Lag: 3, Stats: share.Stats{Blocked: 3}}},
+		State: "Empty", Partitions: []queues.Partition{{Topic: "mails", End: 3, Lag: 3, Blocked: 3}},
 		Settings: queues.Settings{RateText: "100", QueueConfig: metadata.QueueConfig{
 			OrdersByKey: true, IsPaused: true, Rate: 100, Concurrency: 10,
 			Priorities: []metadata.TopicPriority{{Topic: "urgent", Weight: 3}, {Topic: "mails", Weight: 1}},

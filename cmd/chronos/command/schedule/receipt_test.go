@@ -35,7 +35,7 @@ func TestReceipts(t *testing.T) {
 		}
 		fmt.Fprintf(&s.Text, "# %s\n", line)
 		for _, asJSON := range []bool{false, true} {
-			accepted := remote.Accepted{Topic: m.Topic, Scheduling: remote.Scheduling{ServerTime: s.Due(0)}}
+			accepted := remote.Accepted{Topic: m.Topic, ServerTime: s.Due(0)}
 			p := &output.Printer{Out: &s.Text, JSON: asJSON}
 			if err := printReceipt(p, &s.Text, accepted, m.Record, nil); err != nil {
 				t.Fatal(err)

@@ -64,7 +64,7 @@ func (s *setup) locate(dir string, now time.Time) (err error) {
 }
 
 func (c *command) newSecure() *cobra.Command {
-	s := secureCommand{setup: setup{KafkaPort: 9092, PeerPort: 9093, MTLSPort: 9094, HTTPPort: 8080}}
+	s := secureCommand{KafkaPort: 9092, PeerPort: 9093, MTLSPort: 9094, HTTPPort: 8080}
 	cmd := c.NewCommand(&cobra.Command{
 		Use:   "secure DIR --host HOST",
 		Short: "Set up TLS, an administrator and ACLs for a server or a cluster",
@@ -226,7 +226,7 @@ func (s *secureCommand) saveProfile(r *secured) error {
 	}
 	if err := f.Add(r.Profile, profile.Profile{
 		Bootstrap: r.Bootstrap,
-		Security:  profile.Security{CA: r.CA, User: auth.AdminUser, PasswordFile: r.PasswordFile},
+		CA:        r.CA, User: auth.AdminUser, PasswordFile: r.PasswordFile,
 	}); err != nil {
 		return fmt.Errorf("%w; choose another name with --profile, or pass --no-profile", err)
 	}

@@ -82,7 +82,7 @@ func TestLoginNeedsTLSBeyondLoopback(t *testing.T) {
 }
 
 func TestServerCannotDemandEndlessIterations(t *testing.T) {
-	login := credentials{Security: profile.Security{User: "u", Insecure: true}, password: "secret"}
+	login := credentials{User: "u", Insecure: true, password: "secret"}
 	for count, isAccepted := range map[string]bool{"4096": true, "16385": false, "+2000000000": false} {
 		session, first, err := login.mechanisms()[0].Authenticate(t.Context(), "a:1")
 		if err != nil {

@@ -126,7 +126,7 @@ func (p *producer) metadata(ctx context.Context) (kmsg.MetadataResponseTopic, er
 	request := kmsg.NewPtrMetadataRequest()
 	request.AllowAutoTopicCreation = true
 	topic := kmsg.NewMetadataRequestTopic()
-	topic.Topic = kmsg.StringPtr(p.message.Topic)
+	topic.Topic = new(p.message.Topic)
 	request.Topics = append(request.Topics, topic)
 	response, err := request.RequestWith(ctx, p.client)
 	if err != nil {

@@ -112,7 +112,7 @@ func (m *Monitor) stateOf(now time.Duration, name string) *state {
 			return s
 		}
 	}
-	s := &state{Condition: Condition{Name: name}, notStuckAt: now}
+	s := &state{Name: name, notStuckAt: now}
 	m.states = append(m.states, s)
 	return s
 }

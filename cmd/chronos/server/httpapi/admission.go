@@ -155,7 +155,7 @@ func (c *call) throttled(quota string, wait time.Duration) error {
 func (c *call) atLimit(p *Problem) error {
 	c.api.o.ClientLog.Report(clientlog.Event{
 		Level: zapcore.WarnLevel, Message: "client request refused", API: c.caller.API,
-		Client:   clientlog.Client{ID: c.caller.ClientID, Address: c.caller.Addr.String()},
+		ID: c.caller.ClientID, Address: c.caller.Addr.String(),
 		Resource: clientlog.NoResource, Principal: c.caller.Principal, Code: strconv.Itoa(p.Status),
 		Cause: p.Detail,
 	})

@@ -13,7 +13,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
-	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -23,7 +22,7 @@ func valueOf(bytes int) string { return `{"value":"` + strings.Repeat("v", bytes
 
 func TestReceiptsAndFailures(t *testing.T) {
 	fate := func(kind staging.FateKind) ingest.Receipt {
-		return ingest.Receipt{Receipt: partition.Receipt{Fate: staging.Fate{Kind: kind, Due: 1e12}}}
+		return ingest.Receipt{Kind: kind, Due: 1e12}
 	}
 	stored := []ingest.Receipt{
 		fate(staging.FatePlain), fate(staging.FateScheduled), fate(staging.FateDuplicate),

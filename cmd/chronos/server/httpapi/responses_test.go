@@ -62,14 +62,14 @@ func TestResponsesMatchSpec(t *testing.T) {
 // state.
 func TestClusterMatchesSpec(t *testing.T) {
 	x := newNode(t, 0, false)
-	led := topology.GroupReport{Leadership: topology.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
+	led := topology.GroupReport{Node: 1, IsConfirmed: true, Partitions: 2}
 	healthy, short, risky := led, led, led
 	healthy.Members = []topology.MemberReport{{Node: 1, IsAlive: true, IsInSync: true}}
 	for c := raftgroup.Healthy; c <= raftgroup.Removed; c++ {
 		short.Members = append(short.Members, topology.MemberReport{IsAlive: true, Condition: c, Behind: 3})
 	}
 	risky.IsAtRisk, risky.Members = true, []topology.MemberReport{{Node: 3}}
-	offline := topology.GroupReport{Leadership: topology.Leadership{Node: -1}, Partitions: 5, Members: risky.Members}
+	offline := topology.GroupReport{Node: -1, Partitions: 5, Members: risky.Members}
 	groups := []topology.GroupReport{healthy, short, risky, offline}
 	for _, cause := range topology.Causes {
 		groups = append(groups, topology.GroupReport{
@@ -87,7 +87,7 @@ func TestClusterMatchesSpec(t *testing.T) {
 	}
 	body := x.do(request("GET", "/v1/cluster", "")).Body
 	httpapi.CheckSchema(t, "Cluster", body.Bytes())
-	for _, state := range strings.Fields("up aside down ok under_replicated at_risk offline behind disk_full " +
+	for state := range strings.FieldsSeq("up aside down ok under_replicated at_risk offline behind disk_full " +
 		"clock_off copying damaged disk_hangs unwritable") {
 		if !strings.Contains(body.String(), `"state":"`+state+`"`) {
 			t.Errorf("state %s is missing from %s", state, body)

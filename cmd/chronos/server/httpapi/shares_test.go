@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/queues"
-	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -33,8 +32,8 @@ func TestShareGroupsMayHaveAnyID(t *testing.T) {
 func TestRunnableJobs(t *testing.T) {
 	x := newNode(t, 0, false)
 	x.shares.Add("g", queues.Description{State: "Stable", Partitions: []queues.Partition{
-		{Topic: "mails", Undelivered: 1, Stats: share.Stats{Acquired: 2, Ready: 4, Waiting: 8, Blocked: 16, Dead: 32}},
-		{Topic: "mails", Index: 1, Lag: -1, Undelivered: -1, Stats: share.Stats{Acquired: 64, Ready: 128}},
+		{Topic: "mails", Undelivered: 1, Acquired: 2, Ready: 4, Waiting: 8, Blocked: 16, Dead: 32},
+		{Topic: "mails", Index: 1, Lag: -1, Undelivered: -1, Acquired: 64, Ready: 128},
 	}}, "")
 	for command, want := range map[string]int64{"resume": 1 + 2 + 4 + 64 + 128, "pause": 2 + 64} {
 		var d httpapi.Share

@@ -107,10 +107,10 @@ func (c *Caller) PasswordLogin() *auth.Identity {
 // A server without logins cannot check credentials, which may be meant for a proxy.
 func (g *Gate) Identify(r *http.Request) (*Caller, *Refusal) {
 	addr, refusal := g.clientAddr(r)
-	c := &Caller{Client: audit.Client{
+	c := &Caller{
 		Principal: acl.Anonymous, Addr: addr, Listener: listenerName, ClientID: r.UserAgent(),
 		API: r.Pattern,
-	}}
+	}
 	if refusal != nil || !g.HasLogins() {
 		return c, refusal
 	}

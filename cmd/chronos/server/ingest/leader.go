@@ -71,7 +71,7 @@ type wireReceipt struct {
 }
 
 func (w wireReceipt) receipt() partition.Receipt {
-	return partition.Receipt{Fate: staging.Fate{Kind: w.Fate, Due: w.Due}, Offset: w.Offset}
+	return partition.Receipt{Kind: w.Fate, Due: w.Due, Offset: w.Offset}
 }
 
 // send has the partition's leader append a batch, and returns when the batch is durable.

@@ -52,7 +52,7 @@ func fullSnapshot() Snapshot {
 	s.Cluster = &topology.Report{
 		Self: 1, Brokers: []topology.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true}},
 		Groups: []topology.GroupReport{{
-			Leadership: topology.Leadership{Node: 1, IsConfirmed: true}, Members: []topology.MemberReport{{Node: 2}},
+			Node: 1, IsConfirmed: true, Members: []topology.MemberReport{{Node: 2}},
 		}},
 	}
 	s.Limits = []condition.Limit{{Name: "things", Used: 1, Max: 2}}

@@ -146,14 +146,12 @@ func CountOffsets(
 	topics []TopicOffsets, eachGroup func(visit func(groups.GroupStats)),
 ) OffsetStats {
 	c := offsetCollector{
-		OffsetStats: OffsetStats{
-			partitions: samples{}, newest: samples{}, oldest: samples{},
-			replicas: map[string]replicaCounts{},
-			members:  samples{}, committed: samples{}, lag: samples{},
-			committedSum: samples{}, lagSum: samples{}, unknownLags: samples{},
-			unknownConsumerLags: samples{},
-		},
-		topics: make(map[string]*countedTopic, len(topics)),
+		partitions: samples{}, newest: samples{}, oldest: samples{},
+		replicas: map[string]replicaCounts{},
+		members:  samples{}, committed: samples{}, lag: samples{},
+		committedSum: samples{}, lagSum: samples{}, unknownLags: samples{},
+		unknownConsumerLags: samples{},
+		topics:              make(map[string]*countedTopic, len(topics)),
 	}
 	c.addTopics(topics)
 	eachGroup(c.choose)

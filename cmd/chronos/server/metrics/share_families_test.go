@@ -7,13 +7,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
-	"github.com/chronosdb/chronosdb/groups/ledger"
 )
 
 // TestShareSeriesAreBoundedAndSummed checks that group IDs with the same label share one series.
 // Duplicate series would fail the scrape.
 func TestShareSeriesAreBoundedAndSummed(t *testing.T) {
-	s, each := fullSnapshot(), dispatch.GroupMetrics{Stats: ledger.Stats{Acquired: 1}}
+	s, each := fullSnapshot(), dispatch.GroupMetrics{Acquired: 1}
 	s.Shares.Groups = map[string]dispatch.GroupMetrics{"": each, "a,\xfe": each, "a,\xff": each}
 	for i := range groupSeriesMax {
 		s.Shares.Groups[fmt.Sprint("g", i)] = each

@@ -56,18 +56,16 @@ func BudgetsFor(l MemoryLimits, set MemorySettings) Budgets {
 	var buffers log.BuffersOptions
 	buffers.EnsureDefaults()
 	b := Budgets{
-		Limits: l,
-		MemorySettings: MemorySettings{
-			Cache:       cmp.Or(set.Cache, defaultCacheBytes(lowest)),
-			RemoteCache: cmp.Or(set.RemoteCache, remoteCacheBytes(lowest)),
-			Compaction:  cmp.Or(set.Compaction, part(compaction.MapBytesDefault)),
-		},
-		Requests:  part(kafkaproto.RequestMemoryDefault),
-		Responses: part(kafkaproto.ResponseMemoryDefault),
-		Dirty:     part(buffers.DirtyBytesMax),
-		Recent:    part(buffers.RecentBytesMax),
-		Consumers: part(buffers.ConsumerBytesMax),
-		Schedules: timer.DefaultLimits(),
+		Limits:      l,
+		Cache:       cmp.Or(set.Cache, defaultCacheBytes(lowest)),
+		RemoteCache: cmp.Or(set.RemoteCache, remoteCacheBytes(lowest)),
+		Compaction:  cmp.Or(set.Compaction, part(compaction.MapBytesDefault)),
+		Requests:    part(kafkaproto.RequestMemoryDefault),
+		Responses:   part(kafkaproto.ResponseMemoryDefault),
+		Dirty:       part(buffers.DirtyBytesMax),
+		Recent:      part(buffers.RecentBytesMax),
+		Consumers:   part(buffers.ConsumerBytesMax),
+		Schedules:   timer.DefaultLimits(),
 	}
 	b.Index.EnsureDefaults()
 	for _, n := range []*int{

@@ -8,9 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/chronosdb/chronosdb/integration/support/history"
-	"github.com/chronosdb/chronosdb/integration/support/workload/drivers"
 )
 
 // The operations of a story, by number.
@@ -47,7 +44,7 @@ func newStory() *story {
 	kinds := []kind{plain, plain, scheduled, message, message, reminder, reminder, cancellation, reminder, reminder}
 	for n, k := range kinds {
 		s.ops = append(s.ops, &operation{
-			Write: history.Write{Key: history.Key{Producer: 1, Number: n}}, kind: k, outcome: stored, offset: -1,
+			Producer: 1, Number: n, kind: k, outcome: stored, offset: -1,
 			informed: second(informedAt), sent: second(sentAt), reported: second(reportedAt),
 		})
 	}
@@ -61,15 +58,16 @@ func newStory() *story {
 func (s *story) violated(isIdempotent bool) string {
 	var log []entry
 	store := func(o *operation, epoch int32) {
-		log = append(log, entry{epoch: epoch, Read: history.Read{
-			Key: o.Key, Partition: o.Partition, Offset: int64(len(log)), DueMs: o.DueMs, StampMs: s.stampMs,
-		}})
+		log = append(log, entry{
+			epoch: epoch,
+			Key:   o.Key, Partition: o.Partition, Offset: int64(len(log)), DueMs: o.DueMs, StampMs: s.stampMs,
+		})
 	}
 	witness := &ledger{isIdempotent: true}
 	for n, at := range []time.Time{second(informedAt - 1), second(releasedAt)} {
 		witness.operations = append(witness.operations, &operation{
-			Write: history.Write{Key: history.Key{Producer: 2, Number: n}},
-			kind:  plain, outcome: stored, offset: -1, sent: at, reported: at,
+			Producer: 2, Number: n,
+			kind: plain, outcome: stored, offset: -1, sent: at, reported: at,
 		})
 	}
 	store(witness.operations[0], 0)
@@ -180,7 +178,7 @@ func TestProducerOracles(t *testing.T) {
 // A digit stands for the record at that offset. Offset 2 is aborted, offset 5 has another value,
 // and offset 6 is not due.
 func TestConsumerOracle(t *testing.T) {
-	log := []entry{{}, {}, {}, {}, {value: "changed"}, {Read: history.Read{DueMs: 1}}}
+	log := []entry{{}, {}, {}, {}, {value: "changed"}, {DueMs: 1}}
 	for i, offset := range []int64{0, 1, 3, 4, 5, 6} {
 		log[i].Offset = offset
 	}
@@ -196,7 +194,7 @@ func TestConsumerOracle(t *testing.T) {
 	} {
 		var records []arrival
 		for _, digit := range c.offsets {
-			records = append(records, arrival{Record: drivers.Record{Offset: int64(digit - '0')}})
+			records = append(records, arrival{Offset: int64(digit - '0')})
 		}
 		for isMember, want := range map[bool]string{true: c.member, false: c.other} {
 			err := newEvidence(nil, log, 0).judgeConsumer(&consumer{isMember: isMember, records: records})
@@ -208,9 +206,9 @@ func TestConsumerOracle(t *testing.T) {
 }
 
 func TestOutstandingRecordHoldsUpProgress(t *testing.T) {
-	p := &producer{ledger: ledger{operations: []*operation{
+	p := &producer{operations: []*operation{
 		{sent: second(1), outcome: stored}, {sent: second(3)}, {sent: second(4), outcome: stored},
-	}}}
+	}}
 	f := &Fleet{producers: []*producer{p}}
 	if len(f.stuck(second(2))) == 0 {
 		t.Error("a later record hides one without a report")

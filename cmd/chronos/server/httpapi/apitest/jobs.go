@@ -21,28 +21,24 @@ import (
 // addJobs gives a group one job in each state, at the offsets 0 to 4 of orders-0.
 func (s *Shares) addJobs(group string) {
 	jobs := []jobs.Job{
-		{Job: dispatch.Job{State: ledger.JobReady}, Summary: jobs.Summary{Key: []byte{0xff}}},
+		{State: ledger.JobReady, Key: []byte{0xff}},
 		{
-			Job: dispatch.Job{State: ledger.JobAcquired, Attempts: 1, Member: "m-1", LockEnd: TimeZero},
+			State: ledger.JobAcquired, Attempts: 1, Member: "m-1", LockEnd: TimeZero,
 			Owner: &queues.Member{
 				ID: "m-1", ClientID: "\x1b[31mred", Host: "/192.0.2.7", Topics: []string{"orders", "mails"},
 			},
 		},
 		{
-			Job: dispatch.Job{
-				State: ledger.JobWaiting, Attempts: 2, NextAttempt: TimeZero, Failure: "exit 1:\n\x1b[2J",
-			},
-			Summary: jobs.Summary{
-				Key: []byte("k"), ScheduleID: []byte("invoice-7"), Timestamp: TimeZero, Deadline: TimeZero,
-			},
+			State: ledger.JobWaiting, Attempts: 2, NextAttempt: TimeZero, Failure: "exit 1:\n\x1b[2J",
+			Key: []byte("k"), ScheduleID: []byte("invoice-7"), Timestamp: TimeZero, Deadline: TimeZero,
 			Record: &batch.Record{Value: []byte("a\x1b\nb")},
 		},
-		{Job: dispatch.Job{State: ledger.JobBlocked}, Summary: jobs.Summary{Key: []byte("k")}},
+		{State: ledger.JobBlocked, Key: []byte("k")},
 		{
-			Job:    dispatch.Job{State: ledger.JobDead, Attempts: 5},
+			State: ledger.JobDead, Attempts: 5,
 			Record: &batch.Record{Value: []byte{0xff}},
 			DeadLetter: &jobs.DeadLetter{
-				Topic: "dlq.mails", LetterRef: jobs.LetterRef{Partition: 1, Offset: 17}, At: TimeZero,
+				Topic: "dlq.mails", Partition: 1, Offset: 17, At: TimeZero,
 				Message: "Offset rejected by client.", IsUnconfirmed: true,
 			},
 		},

@@ -171,7 +171,7 @@ func (s *Schedules) MatchPending(ctx context.Context, f pending.Filter) (pending
 func (s *Schedules) PreviewPending(ctx context.Context, f pending.Filter) (pending.Preview, error) {
 	f.Limit = math.MaxInt
 	records, _, err := s.list(ctx, f)
-	p := pending.Preview{Reach: new(*f.Reach), Gaps: pending.Gaps{Offline: s.Offline}}
+	p := pending.Preview{Reach: new(*f.Reach), Offline: s.Offline}
 	p.Reach.IsComplete, p.Reach.Partitions = true, map[int32]pending.Counted{}
 	for _, r := range records {
 		one, due := pending.Outlook{Matched: 1}, f.Reach.Due

@@ -70,7 +70,7 @@ func (s *Shares) Fill() {
 		Partitions: []queues.Partition{
 			{
 				Topic: "mails", Start: 40, End: 100, Lag: 52, Undelivered: 43,
-				Stats: share.Stats{Acquired: 4, Ready: 3, Waiting: 2, Dead: 1},
+				Acquired: 4, Ready: 3, Waiting: 2, Dead: 1,
 				Totals: share.Totals{
 					Accepted: 29, DeadLettered: 7, Dropped: 6, Skipped: 5,
 					LastDrop: share.Drop{At: TimeZero, Offset: 5, Reason: share.DropRetention},
