@@ -61,7 +61,7 @@ func (w *workstation) pendingIDs() (all string) {
 }
 
 func TestApplyConverges(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := startPipeline(t)
 	planned := w.apply(0, billingFile, "--dry-run", "5 changed, 0 unchanged\nnothing was changed")
 	w.expect(0, "topic list", "there are no topics")
@@ -121,7 +121,7 @@ schedules:
 }
 
 func TestApplyPrunesOnlyItsOwnRecords(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := startPipeline(t)
 	job := func(topic, id string) string { return fmt.Sprintf("\n  - {topic: %s, id: %s, every: 1d}", topic, id) }
 	w.apply(0, "name: one\ntopics: [a, b]\nschedules:"+job("a", "kept")+job("a", "gone")+job("b", "gone"), "", "")
@@ -154,7 +154,7 @@ func TestApplyPrunesOnlyItsOwnRecords(t *testing.T) {
 
 // TestApplyLeavesAnOperatorsWorkAlone pauses a record, and triggers a run that waits in its queue.
 func TestApplyLeavesAnOperatorsWorkAlone(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := startPipeline(t)
 	start := time.Now().AddDate(1, 0, 0).Format(time.DateOnly) + "T09:00"
 	text := "name: a\nqueues: [{name: q, unique: on}]\nschedules:\n" +
@@ -173,7 +173,7 @@ func TestApplyLeavesAnOperatorsWorkAlone(t *testing.T) {
 }
 
 func TestApplyCompletesAKilledRun(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w, text := startPipeline(t), "name: many\nqueues: [a, b]\nschedules:\n"
 	for i := range 20 {
 		text += fmt.Sprintf("  - {topic: b, id: job-%d, every: 1d}\n", i)
@@ -199,7 +199,7 @@ func TestApplyCompletesAKilledRun(t *testing.T) {
 }
 
 func TestApplyInACluster(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	k, w := harness.StartSettledCluster(t, 3), newWorkstation(t)
 	at := " --bootstrap " + k.Broker(1).Addr()
 	const text = `name: a

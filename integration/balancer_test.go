@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // balancers maps Kafka's assignor names to the kgo balancers.
@@ -26,10 +28,10 @@ func ownsHalf(n int) bool { return n == balancerPartitions/2 }
 
 // TestBalancers lets a member join and leave again, with each of the balancers.
 func TestBalancers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for name, balancer := range balancers {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr, ctx := sharedAddr(t), testContext(t)
 			topic := createTopic(t, addr, balancerPartitions)
 			opts := balancerOpts(balancer)
@@ -49,10 +51,10 @@ func TestBalancers(t *testing.T) {
 // TestStaticMembers restarts a static member under each balancer. The member must get its
 // partitions back without a rebalance of the other member. An admin client then removes it.
 func TestStaticMembers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for name, balancer := range balancers {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr, ctx := sharedAddr(t), testContext(t)
 			topic := createTopic(t, addr, balancerPartitions)
 			opts := balancerOpts(balancer)

@@ -33,7 +33,7 @@ func wantProduceCode(t *testing.T, c *harness.Conn, topic string, b harness.Batc
 }
 
 func TestSuccessorOfARefusedBatch(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr, topic := sharedAddr(t), topicName(t)
 	c := dial(t, addr)
 	id, epoch := initProducer(t, c)
@@ -67,7 +67,7 @@ func TestSuccessorOfARefusedBatch(t *testing.T) {
 }
 
 func TestCancellationBehindARefusedBatch(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr, topic, now := sharedAddr(t), topicName(t), time.Now().UnixMilli()
 	reminder := harness.PlainBatch(now, harness.Record("", "chronos-schedule-delay", "1h", "chronos-schedule-id", "a"))
 	cancellation := harness.PlainBatch(now, harness.Record("", "chronos-schedule-cancel", "a"))

@@ -17,10 +17,11 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-// TestTheDefaultCacheFitsASmallContainer produces more than the container holds, at full speed.
-func TestTheDefaultCacheFitsASmallContainer(t *testing.T) {
+// TestMeasuredDefaultCacheFitsASmallContainer produces more than the container holds, at full speed.
+func TestMeasuredDefaultCacheFitsASmallContainer(t *testing.T) {
 	seeds.Long(t)
 	const limit = 512_000_000
 	launch, addr, err := harness.ServeLaunch(t.TempDir())
@@ -49,9 +50,9 @@ func TestTheDefaultCacheFitsASmallContainer(t *testing.T) {
 	}
 }
 
-// TestTieringFitsASmallContainer replays more partitions than the remote cache has blocks, beside a
+// TestMeasuredTieringFitsASmallContainer replays more partitions than the remote cache has blocks, beside a
 // producer at full speed.
-func TestTieringFitsASmallContainer(t *testing.T) {
+func TestMeasuredTieringFitsASmallContainer(t *testing.T) {
 	seeds.Long(t)
 	const limit, partitions, topic = 512_000_000, 50, "tiered"
 	launch, addr, err := harness.ServeLaunch(t.TempDir())
@@ -73,7 +74,7 @@ func TestTieringFitsASmallContainer(t *testing.T) {
 		t.Fatal(err)
 	}
 	records := flood(t, addr, topic, partitions, 16, 200_000_000)
-	err = harness.Eventually(2*testMax, func() error {
+	err = harness.Eventually(testenv.Patience, func() error {
 		starts, err := admin.ListLocalLogStartOffsets(t.Context(), topic)
 		starts.Each(func(o kadm.ListedOffset) {
 			if o.Offset < int64(records/partitions/2) {
@@ -87,7 +88,7 @@ func TestTieringFitsASmallContainer(t *testing.T) {
 	}
 	var clients sync.WaitGroup
 	clients.Go(func() { flood(t, addr, topic, partitions, 16, 200_000_000) })
-	ctx, cancel := context.WithTimeout(t.Context(), 3*testMax)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	for range 4 {
 		cl := newClient(t, addr, kgo.ConsumeTopics(topic))
@@ -167,9 +168,9 @@ func flood(t *testing.T, addr, topic string, partitions int32, producers, bytes 
 	return each * producers
 }
 
-// TestALaggingConsumerIsServedFromTheCache checks a backlog far above the write buffers. The cache
+// TestMeasuredLaggingConsumerIsServedFromTheCache checks a backlog far above the write buffers. The cache
 // evicts where new memory is slow, so only the part that it reports must come from memory.
-func TestALaggingConsumerIsServedFromTheCache(t *testing.T) {
+func TestMeasuredLaggingConsumerIsServedFromTheCache(t *testing.T) {
 	seeds.Long(t)
 	const partitions, backlog = 12, 300_000_000
 	s := harness.Start(t, harness.Options{Args: []string{"--cache-memory", "600MiB"}})
@@ -198,8 +199,8 @@ func TestALaggingConsumerIsServedFromTheCache(t *testing.T) {
 	}
 }
 
-// TestPendingRecordsStayOutOfTheCache schedules more than the write buffers hold.
-func TestPendingRecordsStayOutOfTheCache(t *testing.T) {
+// TestMeasuredPendingRecordsStayOutOfTheCache schedules more than the write buffers hold.
+func TestMeasuredPendingRecordsStayOutOfTheCache(t *testing.T) {
 	seeds.Long(t)
 	s := harness.Start(t, harness.Options{Args: []string{"--cache-memory", "600MiB"}})
 	cl := newClient(t, s.Addr(), kgo.DefaultProduceTopic(createTopic(t, s.Addr(), 1)))

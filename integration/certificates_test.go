@@ -80,7 +80,7 @@ func (ca *companyCA) revoke(serial int64) {
 }
 
 func TestARevocationEndsOpenConnections(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	sec, ca := harness.NewSecurity(t), newCompanyCA(t)
 	leaked, other := sec.TLS(), sec.TLS()
 	leaked.Certificates, other.Certificates = []tls.Certificate{ca.issue("leaked", 7)}, []tls.Certificate{ca.issue("other", 8)}

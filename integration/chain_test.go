@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // These flags size TestChainIsExactlyOnce. The defaults suit an ordinary test run; `make chain`
@@ -35,10 +36,10 @@ const (
 // during the run. A read_committed consumer of the last topic must see each record once, in order
 // per key.
 func TestChainIsExactlyOnce(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	// Each interval between two kills gets the timeout of an ordinary test.
-	ctx, cancel := context.WithTimeout(t.Context(), testMax*time.Duration(*chainKills+1))
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience*time.Duration(*chainKills+1))
 	stopped, stop := context.WithCancel(ctx)
 	defer stop()
 	var running sync.WaitGroup

@@ -11,7 +11,7 @@ import (
 // TestRejectedRecordsAreLogged checks that a server with default flags logs the topic, the error
 // code and the reason when it rejects a record. Most clients show their users only the code.
 func TestRejectedRecordsAreLogged(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	server := harness.Start(t, harness.Options{})
 	topic := createTopic(t, server.Addr(), 1)
 	p := produceRaw(t, dial(t, server.Addr()), topic, encode(t, harness.PlainBatch(

@@ -19,7 +19,7 @@ import (
 // last recorded time. The server must serve requests, but deliver no scheduled record until an
 // operator accepts the clock.
 func TestClockFarFromTheNewestTime(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	launch, addr, err := harness.ServeLaunch(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -14,12 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Metadata must not name the frozen broker as the controller, because a client would then wait for
 // its own timeout of ten seconds.
 func TestATopicIsCreatedWhileTheControllerIsFrozen(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	frozen := c.Controller()
 	c.Broker(frozen).Pause()
@@ -36,7 +37,7 @@ func TestATopicIsCreatedWhileTheControllerIsFrozen(t *testing.T) {
 // franz-go refreshes its metadata only until its partitions have leaders, and keeps a coordinator
 // for as long as the last response lists it.
 func TestAClientLeavesAFrozenCoordinatorWithItsLeaders(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c, ctx := harness.StartCluster(t, 3), testContext(t)
 	client := newClient(t, c.Broker(1).Addr())
 	admin := kadm.NewClient(client)
@@ -57,7 +58,7 @@ func TestAClientLeavesAFrozenCoordinatorWithItsLeaders(t *testing.T) {
 	frozen := c.Coordinator(harness.GroupCoordinator, "g")
 	c.Broker(frozen).Pause()
 	defer c.Broker(frozen).Resume()
-	if err := harness.Eventually(30*time.Second, func() error {
+	if err := harness.Eventually(testenv.Patience, func() error {
 		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond) // It may ask the frozen broker.
 		defer cancel()
 		m, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).
@@ -74,12 +75,12 @@ func TestAClientLeavesAFrozenCoordinatorWithItsLeaders(t *testing.T) {
 }
 
 func TestCertificatesAreReportedAndReloaded(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	args, renewed := certificateArgs(t), certificateArgs(t) // Both expire in an hour.
 	s := harness.StartCluster(t, 2, args...).Broker(1)
 	await := func(what func() string, text string) {
 		t.Helper()
-		if err := harness.Eventually(30*time.Second, func() error {
+		if err := harness.Eventually(testenv.Patience, func() error {
 			if got := what(); !strings.Contains(got, text) {
 				return fmt.Errorf("no %q in:\n%s", text, got)
 			}
@@ -109,7 +110,7 @@ func TestCertificatesAreReportedAndReloaded(t *testing.T) {
 // All responses for the new broker go to the broker that owns the address, so the new broker must
 // detect the conflict itself.
 func TestANewBrokerWithTheAdvertisedPeerAddressOfAnotherIsRefused(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 2)
 	addr, err := harness.FreeAddr()
 	if err != nil {
@@ -119,7 +120,7 @@ func TestANewBrokerWithTheAdvertisedPeerAddressOfAnotherIsRefused(t *testing.T) 
 		Args: harness.BrokerArgs(3, addr, "--join", c.PeerAddrs[0], "--advertised-peer-addr", c.PeerAddrs[1]),
 	})
 	s.Spawn()
-	if code, _ := s.AwaitExit(30 * time.Second); code == 0 ||
+	if code, _ := s.AwaitExit(testenv.Patience); code == 0 ||
 		!strings.Contains(s.Logs(), "broker 2 already advertises the peer address") {
 		t.Errorf("it exits with %d:\n%s", code, s.Logs())
 	}

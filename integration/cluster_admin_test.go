@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestClusterAdmin uses two topics. listedTopic has the replicas 3, 1 and 2 and requires all of
@@ -33,7 +34,7 @@ type adminCluster struct {
 // TestClusterAdmin checks Kafka's admin APIs on three brokers, and the offline commands on their
 // data directories. Each step depends on the earlier steps.
 func TestClusterAdmin(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3, "--rack", "r{n}")
 	a := &adminCluster{c, kadm.NewClient(newClient(t, c.Broker(1).Addr()))}
 	for _, step := range []struct {
@@ -56,6 +57,16 @@ func TestClusterAdmin(t *testing.T) {
 			return
 		}
 	}
+}
+
+// TestMeasuredAdminTimeouts runs the last step of TestClusterAdmin with its limit on time.
+func TestMeasuredAdminTimeouts(t *testing.T) {
+	a := &adminCluster{Cluster: harness.StartCluster(t, 3)}
+	createNamedTopic(t, a.Broker(1).Addr(), listedTopic, 1)
+	a.AwaitInSync()
+	a.Broker(2).Kill()
+	a.Broker(3).Kill()
+	a.timeouts(t)
 }
 
 // requestAt sends r to one broker without version negotiation, and returns the response.
@@ -241,7 +252,7 @@ func (a *adminCluster) follower(t *testing.T) {
 		t.Errorf("the leader sends a client of rack r2 to broker %d", p.PreferredReadReplica)
 	}
 	// If the follower did not wake parked fetches, each fetch would wait for this long.
-	const timeout = 20 * time.Second
+	const timeout = testenv.Patience
 	producer := newClient(t, a.Broker(1).Addr(), kgo.DefaultProduceTopic(listedTopic))
 	consumer := newClient(t, a.Broker(1).Addr(), kgo.ConsumeTopics(listedTopic), kgo.Rack("r2"),
 		kgo.FetchMaxWait(timeout))
@@ -399,7 +410,7 @@ func (a *adminCluster) brokerDown(t *testing.T) {
 	wantCode(t, "unclean", a.elect(t, unclean), kerr.PolicyViolation)
 	at := dial(t, a.Broker(leader).Addr())
 	raw := encode(t, harness.PlainBatch(time.Now().UnixMilli(), harness.Record("v", "chronos-schedule-delay", "1ms")))
-	produce := harness.ProduceRequest(listedTopic, raw, testMax)
+	produce := harness.ProduceRequest(listedTopic, raw, testenv.Patience)
 	wantCode(t, "acks=all with two of three", produceDo(t, at, produce).ErrorCode, kerr.NotEnoughReplicas)
 	produce.Acks = 1
 	wantCode(t, "acks=1 with two of three", produceDo(t, at, produce).ErrorCode, nil)
@@ -488,6 +499,7 @@ func (a *adminCluster) noQuorum(t *testing.T) {
 // default of ten seconds.
 func (a *adminCluster) timeouts(t *testing.T) {
 	const ms = 100
+	limit := testenv.Limit(t, 5*time.Second)
 	for _, r := range []kmsg.Request{
 		&kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: ms, Topics: []kmsg.CreateTopicsRequestTopic{{
 			Topic: "new", NumPartitions: 1, ReplicationFactor: -1,
@@ -506,7 +518,7 @@ func (a *adminCluster) timeouts(t *testing.T) {
 		began := time.Now()
 		got, err := json.Marshal(requestAt[kmsg.Response](t, a.Broker(1), r))
 		want := fmt.Sprintf(`"ErrorCode":%d,"ErrorMessage":"other brokers did not respond`, kerr.RequestTimedOut.Code)
-		if took := time.Since(began); err != nil || took > 5*time.Second || !strings.Contains(string(got), want) {
+		if took := time.Since(began); err != nil || took > limit || !strings.Contains(string(got), want) {
 			t.Errorf("%s after %v: %s, %v", kmsg.NameForKey(r.Key()), took, got, err)
 		}
 	}

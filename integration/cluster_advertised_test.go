@@ -5,13 +5,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestCommandsFindTheBrokerWithAWrongAdvertisedAddress(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c, other := harness.StartCluster(t, 3), harness.Start(t, harness.Options{})
 	program, err := harness.Binary()
 	if err != nil {
@@ -43,7 +43,7 @@ func TestCommandsFindTheBrokerWithAWrongAdvertisedAddress(t *testing.T) {
 	c.Broker(3).Spawn()
 	want := "broker 3 advertises " + other.Addr() + ", but another cluster responds there"
 	for _, line := range []string{"doctor", "txn list"} {
-		if err := harness.Eventually(time.Minute, func() error {
+		if err := harness.Eventually(testenv.Patience, func() error {
 			if out, err := chronos(line); err == nil || !strings.Contains(out, want) {
 				return fmt.Errorf("%s: %w\n%s", line, err, out)
 			}

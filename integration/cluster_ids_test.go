@@ -16,7 +16,7 @@ import (
 
 // TestPipelinedBatchesOutliveTheirConnection closes connections while their batches look up IDs.
 func TestPipelinedBatchesOutliveTheirConnection(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const topic, batches = "pipelined", 10
 	c := harness.StartCluster(t, 3)
 	a := &adminCluster{c, kadm.NewClient(newClient(t, c.Broker(1).Addr()))}

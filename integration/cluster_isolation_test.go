@@ -22,7 +22,7 @@ type isolationTest struct {
 }
 
 func TestAnIsolatedBrokerLetsItsClientsGo(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	network := harness.NewNetwork(t, 3)
 	c := network.StartCluster("--peer-allow-plaintext", "--http-allow-remote-writes")
 	x := isolationTest{t, c, c.Broker(1)}

@@ -11,13 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestListsAfterBrokerFailure kills a coordinator. As soon as Metadata omits the dead broker, the
 // other brokers together must list all groups and transactional IDs, or one of them must report
 // that it is loading.
 func TestListsAfterBrokerFailure(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const ids = 12
 	c := harness.StartCluster(t, 3)
 	ctx, client := testContext(t), newClient(t, c.Broker(1).Addr())
@@ -25,7 +26,7 @@ func TestListsAfterBrokerFailure(t *testing.T) {
 	offsets.AddOffset(topic, 0, 1, -1)
 	for i := range ids {
 		id := fmt.Sprint("id", i)
-		if err := harness.Eventually(testMax, func() error {
+		if err := harness.Eventually(testenv.Patience, func() error {
 			if err := kadm.NewClient(client).CommitAllOffsets(ctx, id, offsets); err != nil {
 				return err
 			}
@@ -46,7 +47,7 @@ func TestListsAfterBrokerFailure(t *testing.T) {
 	c.Broker(dead).Kill()
 	// The loop does not sleep, because an incomplete list would be visible for only a few
 	// milliseconds.
-	for began := time.Now(); time.Since(began) < testMax; {
+	for began := time.Now(); time.Since(began) < testenv.Patience; {
 		if listsBroker(t, one, dead) || listsBroker(t, other, dead) {
 			continue
 		}

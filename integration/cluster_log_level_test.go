@@ -9,7 +9,7 @@ import (
 
 // TestClusterLogLevel sets the level of one broker and of all, also without a quorum.
 func TestClusterLogLevel(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3, "--log-level=info")
 	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
 	d.awaitOutput("3       info", "cluster log-level")

@@ -35,7 +35,7 @@ type clusterOperator struct {
 // TestOperatorAtAnyBroker uses every route and command at one of three brokers, and continues while
 // the other two are killed.
 func TestOperatorAtAnyBroker(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := &clusterOperator{t: t, cluster: harness.StartCluster(t, 3, "--rack", "rack-{n}")}
 	d.at = d.cluster.Broker(1)
 	d.wantOutput("6 partitions", "topic create orders --partitions 6 --replicas 3 --config min.insync.replicas=3")

@@ -45,7 +45,7 @@ func certificateArgs(t *testing.T) []string {
 }
 
 func TestBrokersWithCertificatesTalkTLS(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3, certificateArgs(t)...)
 	client, ctx := newClient(t, c.Broker(1).Addr()), testContext(t)
 	if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, 3, nil, "t"); err != nil {
@@ -64,7 +64,7 @@ func TestBrokersWithCertificatesTalkTLS(t *testing.T) {
 // An attempt to allocate producer IDs times out after ten seconds. Requests that wait behind the
 // attempt must fail with it instead of each making another one.
 func TestProducersThatWaitForIDsFailTogether(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	c.Broker(2).Kill()
 	c.Broker(3).Kill()

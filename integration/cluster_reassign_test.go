@@ -25,7 +25,7 @@ type reassignCluster struct{ adminCluster }
 // TestReassignmentAPIs checks what Kafka's tools do not send or do not show. Each step depends on
 // the earlier steps.
 func TestReassignmentAPIs(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	r := &reassignCluster{adminCluster{c, kadm.NewClient(newClient(t, c.Broker(1).Addr()))}}
 	wantCode(t, "create", r.create(t, reassignedTopic, -1, []int32{1, 2, 3}, false).ErrorCode, nil)

@@ -5,18 +5,18 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestTwoOfThreeDisksAreLost follows the steps of the manual, with a survivor that was restarted and is not ready.
 func TestTwoOfThreeDisksAreLost(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
 	d.wantOutput("the cluster is at feature level 7", "cluster upgrade")
@@ -71,7 +71,7 @@ func TestTwoOfThreeDisksAreLost(t *testing.T) {
 
 	// Broker 2 starts again with its old disk.
 	c.Broker(2).Spawn()
-	if code, _ := c.Broker(2).AwaitExit(time.Minute); code == 0 ||
+	if code, _ := c.Broker(2).AwaitExit(testenv.Patience); code == 0 ||
 		!strings.Contains(c.Broker(2).Logs(), "was declared lost") {
 		t.Errorf("the lost broker ends with code %d", code)
 	}
@@ -101,7 +101,7 @@ func checkWithoutSurvivor(d *clusterOperator) {
 }
 
 func TestConsumersSkipNothingOfAPartitionThatRestartsEmpty(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3, "--accept-loss")
 	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
 	create := kmsg.NewCreateTopicsRequestTopic()

@@ -9,7 +9,7 @@ import (
 // TestClusterThrottle sets rates with the command, also for a broker that is down, and refills an empty disk under a
 // rate at which that would take minutes.
 func TestClusterThrottle(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
 	d.wantOutput("1 partition", "topic create orders --partitions 1")

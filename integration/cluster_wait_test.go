@@ -10,7 +10,7 @@ import (
 // TestClusterWaitAcrossRestarts runs chronos cluster wait right after a broker was killed and
 // started again: first another broker, and then the one that the command asks.
 func TestClusterWaitAcrossRestarts(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
 	d.wantOutput("3 partitions", "topic create orders --partitions 3")

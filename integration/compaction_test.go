@@ -25,7 +25,7 @@ const (
 // TestKcatReadsACompactedTopic reads a topic to its end during and after compaction, and again
 // after a kill. kcat -e exits only when it reaches the high watermark.
 func TestKcatReadsACompactedTopic(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: []string{"--compaction-check-interval", "20ms"}})
 	topic := createTopic(t, s.Addr(), 1, "cleanup.policy", "compact",
 		"internal.segment.bytes", "16384", "min.cleanable.dirty.ratio", "0.01",
@@ -132,7 +132,7 @@ func checkCompacted(t *testing.T, all []compactedLine, last map[string]string, e
 // TestCommittedOffsetsAreCompacted commits one partition's offset once and another's many times,
 // and waits for compaction of __consumer_offsets. Both offsets must survive a kill.
 func TestCommittedOffsetsAreCompacted(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const commits, most = 100, 30
 	s := harness.Start(t, harness.Options{Args: []string{"--compaction-check-interval", "20ms"}})
 	topic := createTopic(t, s.Addr(), 2)

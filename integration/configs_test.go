@@ -44,7 +44,7 @@ func setConfigs(t *testing.T, admin *kadm.Client, topic string, changes ...kadm.
 // TestConfigsAreChanged alters the configs of a live topic with both APIs. The changes must apply
 // to the next append and survive a kill.
 func TestConfigsAreChanged(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	server := harness.Start(t, harness.Options{})
 	topic := createTopic(t, server.Addr(), 1)
 	cl := newClient(t, server.Addr(), kgo.DefaultProduceTopic(topic), kgo.DisableIdempotentWrite(),
@@ -99,7 +99,7 @@ func TestConfigsAreChanged(t *testing.T) {
 // TestAppendsFollowConfigs checks the produce responses under min.insync.replicas and
 // cleanup.policy=compact.
 func TestAppendsFollowConfigs(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1, "min.insync.replicas", "2", "cleanup.policy", "compact")
 	c := dial(t, addr)
@@ -123,7 +123,7 @@ func TestAppendsFollowConfigs(t *testing.T) {
 // TestRecordsAreDeleted deletes records up to an offset and, after a kill, up to the high
 // watermark. A scheduled record must still be delivered.
 func TestRecordsAreDeleted(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	server := harness.Start(t, harness.Options{})
 	topic := createTopic(t, server.Addr(), 1)
 	cl := newClient(t, server.Addr(), kgo.DefaultProduceTopic(topic))
@@ -176,7 +176,7 @@ func TestRecordsAreDeleted(t *testing.T) {
 
 // TestLogDirsAreDescribed checks the partition sizes and the path in a DescribeLogDirs response.
 func TestLogDirsAreDescribed(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 2)
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))

@@ -21,7 +21,7 @@ func serverSide(opts ...kgo.Opt) []kgo.Opt { return append(opts, kgo.ServerSideB
 // TestConsumerGroupRebalances adds a second member to a KIP-848 group, kills the server, and lets
 // the member leave. The assignment must survive the kill.
 func TestConsumerGroupRebalances(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const partitions = 4
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), partitions)
@@ -47,7 +47,7 @@ func TestConsumerGroupRebalances(t *testing.T) {
 // TestStaticConsumerComesBack restarts a static member of a KIP-848 group. Only its member ID may
 // change.
 func TestStaticConsumerComesBack(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const partitions = 4
 	addr, ctx := sharedAddr(t), testContext(t)
 	topic := createTopic(t, addr, partitions)
@@ -84,7 +84,7 @@ func describeConsumers(
 // TestConsumerGroupResumes has one member read part of a topic, commit and leave. The next member
 // subscribes by a regular expression and must resume exactly at the committed offset.
 func TestConsumerGroupResumes(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr, ctx := sharedAddr(t), testContext(t)
 	topic := createTopic(t, addr, 1)
 	two := resumeGroup(ctx, t, addr, topic, serverSide(groupOpts(topic)...),
@@ -102,7 +102,7 @@ func TestConsumerGroupResumes(t *testing.T) {
 // TestConsumerGroupMigrates replaces the members of a group one by one, from the classic protocol
 // to KIP-848 and back. Every partition must have an owner after each step.
 func TestConsumerGroupMigrates(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const partitions = 4
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, partitions)

@@ -13,10 +13,10 @@ import (
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
-// TestCoordinatorMemoryIsLimited has a client create ever more group state. The client must get
+// TestMeasuredCoordinatorMemoryIsLimited has a client create ever more group state. The client must get
 // errors at the memory limit, and the process must stay near that limit, also after a restart.
 // Another client's group must keep working.
-func TestCoordinatorMemoryIsLimited(t *testing.T) {
+func TestMeasuredCoordinatorMemoryIsLimited(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("reads the resident memory from /proc, which only Linux has")
 	}

@@ -14,10 +14,10 @@ import (
 // of its words with the consumed headers. With every codec, the second line must be dropped as a
 // duplicate and no word may be.
 func TestKcatPassesHeadersOn(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, codec := range codecs {
 		t.Run(codec.name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr := sharedAddr(t)
 			words := createTopic(t, addr, 1)
 			lines := words + "-lines" // auto-created on first use
@@ -43,7 +43,7 @@ func TestKcatPassesHeadersOn(t *testing.T) {
 // TestNewMessageIDOnACopyIsDeduplicated consumes a record and produces it again with a new message
 // ID, which either replaces the old header or follows it. A repeat with the new ID must be dropped.
 func TestNewMessageIDOnACopyIsDeduplicated(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	to := createTopic(t, addr, 1)
 	from := to + "-from" // auto-created on first use

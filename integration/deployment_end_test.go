@@ -5,10 +5,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 func TestAnEditThatEndsARecord(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d, now := newDeployment(t, "--log-level=info"), time.Now().UTC()
 	day := func(n int) string { return now.AddDate(0, 0, n).Format(time.RFC3339) }
 	file := func(keys string) string { return "name: a\nqueues: [q]\nschedules: [{topic: q, " + keys + "}]" }

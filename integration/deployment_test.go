@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // deployment is a new server for the queue mails. Its workers write each attempt to the file ran,
@@ -44,7 +45,7 @@ func (d *deployment) create(name string) *os.File {
 
 func (d *deployment) awaitFile(f *os.File, isRight func(text string) bool) {
 	d.t.Helper()
-	d.check(harness.Eventually(time.Minute, func() error {
+	d.check(harness.Eventually(testenv.Patience, func() error {
 		if text, _ := os.ReadFile(f.Name()); !isRight(string(text)) {
 			return fmt.Errorf("%s has %q", f.Name(), text)
 		}
@@ -113,7 +114,7 @@ func (d *deployment) startWorker(kind string, isEarly bool) {
 			d.t.Error("an HTTP worker has found a queue")
 		}
 		// It ends with the test.
-		go harness.Eventually(time.Minute, func() error {
+		go harness.Eventually(testenv.Patience, func() error {
 			var received struct {
 				Jobs []struct{ Value, Receipt string }
 			}
@@ -132,11 +133,11 @@ func (d *deployment) startWorker(kind string, isEarly bool) {
 
 // TestDeploymentInAnyOrder starts a producer (P), a worker (W) and chronos apply (A).
 func TestDeploymentInAnyOrder(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, kind := range []string{"work", "push", "http", "kafka"} {
 		for _, order := range []string{"APW", "AWP", "PAW", "PWA", "WAP", "WPA"} {
 			t.Run(kind+" "+order, func(t *testing.T) {
-				t.Parallel()
+				harness.Parallel(t)
 				newDeployment(t).deploy(kind, order)
 			})
 		}
@@ -194,7 +195,7 @@ func (d *deployment) deploy(kind, order string) {
 }
 
 func TestOnlyAWorkerWithoutAGroupWaits(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := newDeployment(t)
 	d.expect(0, "produce mails", "")
 	cmd, log := d.command("queue work mails -- cat"), d.create("log")
@@ -212,7 +213,7 @@ func TestOnlyAWorkerWithoutAGroupWaits(t *testing.T) {
 }
 
 func TestWorkerOfAnEmptyPlainTopicWaits(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := newDeployment(t)
 	d.expect(0, "topic create mails", "")
 	cmd, log := d.command("queue work mails -n 1 -- cat"), d.create("log")
@@ -225,7 +226,7 @@ func TestWorkerOfAnEmptyPlainTopicWaits(t *testing.T) {
 }
 
 func TestApplyResetsWhatTheFileLeavesOut(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := newDeployment(t)
 	const urgent = "{name: urgent, group: mails, concurrency: 3}]"
 	d.apply(0, "topics: [{name: t, config: {segment.ms: 1d}}]\n"+
@@ -251,7 +252,7 @@ func TestApplyResetsWhatTheFileLeavesOut(t *testing.T) {
 }
 
 func TestApplySaysWhenARecordRunsNext(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := newDeployment(t)
 	at := time.Now().UTC().Add(-time.Hour).Truncate(time.Second)
 	day := func(n int) string { return at.AddDate(0, 0, n).Format("2006-01-02T15:04:05.000Z") }
@@ -281,7 +282,7 @@ func TestApplySaysWhenARecordRunsNext(t *testing.T) {
 }
 
 func TestApplyLogsOnlyWhatHappened(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := newDeployment(t, "--log-level=info")
 	d.apply(0, billingFile, "--prune", "")
 	other := "name: billing\nschedules: [{id: other, topic: mails, every: 1d}]"

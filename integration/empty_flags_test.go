@@ -8,7 +8,7 @@ import (
 )
 
 func TestEmptyFlagsNeverWidenACommand(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	d := newShareOperator(t, []*harness.Server{s})
 	for _, flag := range []string{"--partition=0", "--in=1h"} {

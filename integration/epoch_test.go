@@ -16,7 +16,7 @@ import (
 // at the same offset would have the same position. The delivery of the first would then count for
 // the second.
 func TestEpochRisesAtEveryStart(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 1)
 	starts := []func(){

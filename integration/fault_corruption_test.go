@@ -27,10 +27,10 @@ const (
 // after a clean stop or a kill. Only that partition may go offline. The log, the metric and the
 // fetch response must report it, and the file must stay unchanged.
 func TestCorruptPartition(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, end := range []string{"stopped", "killed"} {
 		t.Run(end, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			d := newCorruptionFixture(t)
 			if end == "stopped" {
 				d.s.Stop()
@@ -55,7 +55,7 @@ func TestCorruptPartition(t *testing.T) {
 // TestReadError makes every read of one partition's segment fail. A fetch must return a storage
 // error and no data. The other partitions must stay available.
 func TestReadError(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	harness.NeedStrace(t)
 	d := newCorruptionFixture(t)
 	d.s.Restart() // The restart drops the records cached in memory.
@@ -73,7 +73,7 @@ func TestReadError(t *testing.T) {
 // TestScrubFindsCorruption flips a bit that no client reads. The server must report the corruption
 // and keep serving.
 func TestScrubFindsCorruption(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := newCorruptionFixture(t, "--scrub-interval", "1s")
 	d.flip(70)
 	awaitHealth(t, d.s, "corruption: "+d.segment+" is corrupt at byte 0")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/history"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 // with a retriable error while reads continue. Writes must resume once space is free, and every
 // acknowledged record must be readable, also after a restart.
 func TestFullDisk(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	disk := harness.NewSmallDisk(t, smallDiskBytes)
 	s := harness.Start(t, harness.Options{DataDir: filepath.Join(disk.Dir, "data")})
 	f := &filler{t: t, conn: dial(t, s.Addr()), topic: createTopic(t, s.Addr(), 1)}
@@ -62,6 +63,9 @@ func TestFullDisk(t *testing.T) {
 	f.resume()
 	f.readBack(s.Addr())
 }
+
+// TestMeasuredWritesResumeAfterAFullDisk also requires that they do so within resumeMax.
+func TestMeasuredWritesResumeAfterAFullDisk(t *testing.T) { TestFullDisk(t) }
 
 // filler is a producer that tracks its acknowledged writes.
 type filler struct {
@@ -120,7 +124,7 @@ func (f *filler) fill() {
 // resume produces until both plain and scheduled records are accepted again.
 func (f *filler) resume() {
 	f.t.Helper()
-	deadline := time.Now().Add(resumeMax)
+	deadline := time.Now().Add(testenv.Limit(f.t, resumeMax))
 	for taken := 0; taken < 2; {
 		if code := f.send(); code == 0 {
 			taken++

@@ -12,7 +12,7 @@ import (
 )
 
 func TestAStartWithoutAFreeInode(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	disk := harness.NewSmallDisk(t, smallDiskBytes)
 	s := harness.Start(t, harness.Options{DataDir: filepath.Join(disk.Dir, "data")})
 	topic := createTopic(t, s.Addr(), 1)

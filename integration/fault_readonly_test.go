@@ -12,7 +12,7 @@ import (
 // TestStartOnReadOnlyDisk checks that startup on a read-only disk fails with the path and the
 // cause, and leaves the data intact.
 func TestStartOnReadOnlyDisk(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	disk := harness.NewSmallDisk(t, smallDiskBytes)
 	s := harness.Start(t, harness.Options{DataDir: filepath.Join(disk.Dir, "data")})
 	f := &filler{t: t, conn: dial(t, s.Addr()), topic: createTopic(t, s.Addr(), 1)}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/history"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -31,7 +32,7 @@ const (
 // of a server under load. The server must log each shortage and recover by itself. No produce call
 // may fail, and each record must be stored exactly once.
 func TestShortageUnderLoad(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	disk := harness.NewSmallDisk(t, smallDiskBytes)
 	s := harness.Start(t, harness.Options{DataDir: filepath.Join(disk.Dir, "data")})
 	// Small segments, so that the load needs new files all the time.
@@ -113,8 +114,8 @@ func startSteadyLoad(t *testing.T, addr, topic string) *steadyLoad {
 }
 
 func (l *steadyLoad) round(ctx context.Context, c *kgo.Client, producer int) error {
-	// Each round has its own deadline, because filling the disk of a busy machine can outlast testMax.
-	ctx, cancel := context.WithTimeout(ctx, testMax)
+	// Each round has its own deadline, because the load lasts for many waits.
+	ctx, cancel := context.WithTimeout(ctx, testenv.Patience)
 	defer cancel()
 	now, writes := time.Now(), l.acked[producer]
 	var records []*kgo.Record

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/history"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -20,15 +21,13 @@ const (
 	exitMax        = time.Second
 	// straceSlack is extra time for the exit, because strace stops the process at every system call.
 	straceSlack = time.Second
-	failLoopMax = 2 * time.Minute
 )
 
 // TestDiskErrorEndsTheServer injects errors into the system calls of a server under write load, one
-// kind per subtest. The server must exit with an error within a second of the first failure, and
-// must not acknowledge a record sent after that failure. After a restart it must serve every
-// acknowledged record.
+// kind per subtest. The server must exit with an error, and must not acknowledge a record sent after
+// the first failure. After a restart it must serve every acknowledged record.
 func TestDiskErrorEndsTheServer(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	harness.NeedStrace(t)
 	for name, calls := range map[string]string{
 		"fdatasync EIO":    "fsync,fdatasync:error=EIO",
@@ -36,16 +35,19 @@ func TestDiskErrorEndsTheServer(t *testing.T) {
 		"pwrite EIO":       "pwrite64,pwritev,pwritev2:error=EIO",
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			diskErrorEndsTheServer(t, calls)
 		})
 	}
 }
 
+// TestMeasuredExitAfterADiskError also requires the exit within a second of the first failure.
+func TestMeasuredExitAfterADiskError(t *testing.T) { TestDiskErrorEndsTheServer(t) }
+
 func diskErrorEndsTheServer(t *testing.T, calls string) {
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), failPartitions)
-	ctx, cancel := context.WithTimeout(context.Background(), failLoopMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	to := &faultLoad{stop: make(chan struct{})}
 	var writers sync.WaitGroup
@@ -57,13 +59,13 @@ func diskErrorEndsTheServer(t *testing.T, calls string) {
 	}
 	to.await(ctx, t, failAcksMin)
 	injection := harness.Inject(t, s.Process().Pid(), "", calls)
-	code, exitedAt := s.AwaitExit(failLoopMax)
+	code, exitedAt := s.AwaitExit(testenv.Patience)
 	injection.End()
 	first, ok, err := injection.First()
 	if err != nil || !ok {
 		t.Fatalf("no error was injected: %v", err)
 	}
-	if took := exitedAt.Sub(first); took > exitMax+straceSlack {
+	if took := exitedAt.Sub(first); took > testenv.Limit(t, exitMax+straceSlack) {
 		t.Errorf("the server ended %s after its disk had failed, %s at most", took, exitMax)
 	}
 	if code <= 0 {
@@ -149,7 +151,7 @@ func (to *faultLoad) ackedBetween(after, before time.Time) (n int) {
 	return n
 }
 
-// Parameters of TestSlowSyncs.
+// Parameters of TestMeasuredSlowSyncs.
 const (
 	slowSync       = 100 * time.Millisecond
 	slowProducers  = 8
@@ -158,10 +160,9 @@ const (
 	slowGrowthMax  = 128 << 20 // resident memory
 )
 
-// TestSlowSyncs delays every fdatasync while producers send at full rate. The producers must be
+// TestMeasuredSlowSyncs delays every fdatasync while producers send at full rate. The producers must be
 // slowed down, and the server's memory must not grow with the backlog.
-func TestSlowSyncs(t *testing.T) {
-	t.Parallel()
+func TestMeasuredSlowSyncs(t *testing.T) {
 	harness.NeedStrace(t)
 	s := harness.Start(t, harness.Options{Args: smallCache})
 	topic := createTopic(t, s.Addr(), failPartitions)

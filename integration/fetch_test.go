@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // fetchRaw sends one fetch for partition 0 that waits up to fetchWaitMs for data. An error code
@@ -50,9 +51,9 @@ func storedBatches(t *testing.T, addr, topic string, n int) []kmsg.RecordBatch {
 	c := dial(t, addr)
 	var all []kmsg.RecordBatch
 	next := int64(0)
-	for deadline := time.Now().Add(testMax); next < int64(n); {
+	for deadline := time.Now().Add(testenv.Patience); next < int64(n); {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s holds %d records after %s, want %d", topic, next, testMax, n)
+			t.Fatalf("%s holds %d records after %s, want %d", topic, next, testenv.Patience, n)
 		}
 		p := fetchRaw(t, c, topic, next)
 		batches, err := harness.SplitBatches(p.RecordBatches)

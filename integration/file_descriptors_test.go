@@ -15,7 +15,7 @@ import (
 // with a scheduled record in each partition. The server must accept and deliver the records, and
 // keep all of them across a restart.
 func TestFewFileDescriptors(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const (
 		files      = 200
 		partitions = 150

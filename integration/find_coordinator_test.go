@@ -9,7 +9,7 @@ import (
 )
 
 func TestFindCoordinatorCreatesTheOffsetsTopic(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	admin := kadm.NewClient(newClient(t, harness.Start(t, harness.Options{}).Addr()))
 	if err := admin.FindGroupCoordinators(testContext(t), "billing").Error(); err != nil {
 		t.Fatal(err)

@@ -13,11 +13,11 @@ import (
 // TestFsyncModes produces plain and scheduled records in every fsync mode and kills the server. A
 // process crash must not lose an acknowledged record in any mode.
 func TestFsyncModes(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const count = 100
 	for _, mode := range []string{"batch", "every_event", "periodic"} {
 		t.Run(mode, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			s := harness.Start(t, harness.Options{
 				Args: []string{"--fsync-mode", mode, "--fsync-interval", "20ms"},
 			})

@@ -55,7 +55,7 @@ func (g *groupAdmin) deleteOffset() error {
 // delete an offset and delete the group. Scheduled records that are not yet due must not count as
 // lag.
 func TestGroupIsAdministered(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const count = 20
 	server, ctx := harness.Start(t, harness.Options{}), testContext(t)
 	addr := server.Addr()

@@ -75,13 +75,13 @@ func (c *copier) close() {
 // abort, and the server is killed in between. Each record must arrive exactly once. Clients up to
 // 3.9 add the group to the transaction with a separate request, and keep their producer epoch.
 func TestGroupCopiesExactlyOnce(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for name, opts := range map[string][]kgo.Opt{
 		"new": {kgo.MaxVersions(kversion.Stable())}, "3.9": {kgo.MaxVersions(kversion.V3_9_0())},
 		"server side": serverSide(),
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			copyOnce(t, opts)
 		})
 	}

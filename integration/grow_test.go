@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -195,7 +196,7 @@ func (g *growingTopic) awaitTransaction(ctx context.Context) {
 // TestTopicsGrowUnderLoad grows a topic from 1 to 64 partitions under plain and transactional
 // writes, while groups of both protocols read it. Each group must read each record exactly once.
 func TestTopicsGrowUnderLoad(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	ctx := testContext(t)
 	g := &growingTopic{t: t, addr: sharedAddr(t), topic: createTopic(t, sharedAddr(t), 1), ended: make(chan struct{})}
 	g.admin = kadm.NewClient(newClient(t, g.addr))

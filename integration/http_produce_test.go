@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // httpRecord is a record in a produce request.
@@ -46,7 +47,7 @@ func post(s *harness.Server, topic, body string, idempotencyKey ...string) (p po
 	r, _ := http.NewRequest("POST", "http://"+s.HTTPAddr()+"/v1/topics/"+topic+"/records", strings.NewReader(body))
 	r.Header = http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": idempotencyKey}
 	r.GetBody = nil // Otherwise Go's client would repeat a request with an idempotency key by itself.
-	response, err := (&http.Client{Timeout: testMax}).Do(r)
+	response, err := (&http.Client{Timeout: testenv.Patience}).Do(r)
 	if err != nil {
 		return posted{text: err.Error()}
 	}
@@ -78,7 +79,7 @@ func storedValues(t *testing.T, addr, topic string) map[[2]int64]string {
 }
 
 func TestHTTPProduce(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	for name, test := range map[string]func(*testing.T, *harness.Server){
 		"receipts":         testHTTPReceipts,
@@ -266,7 +267,7 @@ func testHTTPQuota(t *testing.T, s *harness.Server) {
 }
 
 func TestHTTPProduceWithoutAutoCreation(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: []string{"--auto-create-topics=false"}})
 	post(s, "missing", `{"value":1}`).want(t, 404, "create it first")
 }
@@ -294,7 +295,7 @@ func (c aclCluster) testProduce() {
 // TestHTTPProduceSurvivesAKilledLeader has clients repeat each request at the next broker until it
 // succeeds, while a leader is killed and restarted.
 func TestHTTPProduceSurvivesAKilledLeader(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const clients, requestsPerPhase = 6, 40
 	c := harness.StartCluster(t, 3, "--num-partitions", "6")
 	var done, failed atomic.Int64
@@ -315,7 +316,7 @@ func TestHTTPProduceSurvivesAKilledLeader(t *testing.T) {
 					{Value: name + "c", Key: name + "c", Schedule: map[string]string{"in": "0s"}},
 					{Value: name + "d", Key: name + "d", IdempotencyKey: name},
 				}
-				if err := harness.Eventually(testMax, func() error {
+				if err := harness.Eventually(testenv.Patience, func() error {
 					broker++
 					p := post(c.Brokers[broker%3], "jobs", batchBody(records...), name)
 					for i, receipt := range p.Receipts {
@@ -345,7 +346,7 @@ func TestHTTPProduceSurvivesAKilledLeader(t *testing.T) {
 		for range requestsPerPhase {
 			select {
 			case <-succeeded:
-			case <-time.After(testMax):
+			case <-time.After(testenv.Patience):
 				t.Fatalf("only %d requests have succeeded", done.Load())
 			}
 		}

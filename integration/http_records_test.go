@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // adminSite sends requests to the servers of a deployment in turn, so most reach a broker that is not the leader.
@@ -35,7 +36,7 @@ func (s *adminSite) try(line string) (status int, text string) {
 	r, _ := http.NewRequestWithContext(s.t.Context(), words[0],
 		"http://"+s.servers[s.turn%len(s.servers)].HTTPAddr()+words[1], strings.NewReader(words[2]))
 	r.Header.Set("Content-Type", "application/json")
-	response, err := (&http.Client{Timeout: testMax}).Do(r)
+	response, err := (&http.Client{Timeout: testenv.Patience}).Do(r)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -47,7 +48,7 @@ func (s *adminSite) try(line string) (status int, text string) {
 // await repeats a request until its response has the status and the texts. A text that starts with "!" must be absent.
 func (s *adminSite) await(line string, status int, texts ...string) (text string) {
 	s.t.Helper()
-	if err := harness.Eventually(testMax, func() error {
+	if err := harness.Eventually(testenv.Patience, func() error {
 		got := 0
 		got, text = s.try(line)
 		if got != status || slices.ContainsFunc(texts, func(want string) bool {
@@ -119,7 +120,7 @@ func (s *adminSite) wantRecords(what string, got []string, want []*kgo.Record) {
 }
 
 func TestHTTPAdmin(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	args := []string{"--compaction-check-interval", "20ms", "--group-initial-rebalance-delay", "0"}
 	run := func(t *testing.T, servers ...*harness.Server) {
 		for name, test := range map[string]func(*adminSite){

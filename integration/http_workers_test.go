@@ -103,7 +103,7 @@ func awaitPolls(t *testing.T, s *harness.Server, hasSome bool) {
 const longPoll = `{"max":9,"wait":"1m"}`
 
 func TestHTTPWorkers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	p := puller{workstation: newWorkstation(t), c: harness.StartSettledCluster(t, 3)}
 	p.expect(0, "profile set all --bootstrap "+strings.Join(p.c.Addrs(), ","), "")
 	p.expect(0, "profile use all", "")

@@ -7,10 +7,10 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // historian gives schedule IDs their fates in the queue "mails", and asks for their histories.
@@ -30,7 +30,7 @@ var idFates = map[string]string{
 
 // TestIDHistorySurvives keeps the histories of five IDs through each way in which a partition changes hands.
 func TestIDHistorySurvives(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	h := &historian{puller: &puller{workstation: newWorkstation(t)}, known: map[string][]httpapi.TopicHistory{}}
 	h.connect(harness.StartCluster(t, 3))
 	h.puller = h.create(t, "mails", "--partitions 1 --backoff 1ms")
@@ -112,7 +112,7 @@ func (h *historian) check(when string) {
 	h.t.Helper()
 	for id, want := range idFates {
 		var answer httpapi.History
-		noError(h.t, harness.Eventually(time.Minute, func() error {
+		noError(h.t, harness.Eventually(testenv.Patience, func() error {
 			out, err := h.command("schedule history --topic mails -o json --id " + id).Output()
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w: %s", when, id, err, out)

@@ -9,12 +9,13 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth/authtest"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestGroupsAcrossBrokers has two issuers, whose keys are found by discovery. Two of the three brokers
 // must pass the caller's groups to the coordinator.
 func TestGroupsAcrossBrokers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	people, pods := authtest.NewIssuer(t), authtest.NewIssuer(t)
 	c := startACLCluster(t, "--oauth-issuer", people.URL, "--oauth-audience", authtest.Audience,
 		"--oauth-groups-claim", "groups", "--oauth-more-issuers",
@@ -39,7 +40,7 @@ func TestGroupsAcrossBrokers(t *testing.T) {
 	c.expect(member(people, "team", "banned"), reset, "403 Forbidden")
 	c.expect(member(pods, "team"), reset, "403 Forbidden", "User:k8s:ann")
 	c.expect(member(people, "k8s:team"), reset, "401 Unauthorized")
-	c.must(harness.Eventually(testMax, func() error {
+	c.must(harness.Eventually(testenv.Patience, func() error {
 		if !strings.Contains(c.Brokers[0].Logs(), "which belongs to "+pods.URL) {
 			return errors.New("the audit log lacks the foreign group")
 		}

@@ -8,11 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-// TestIdleCostsNothing parks a thousand fetches and schedules one record an hour ahead. The server
+// TestMeasuredIdleCostsNothing parks a thousand fetches and schedules one record an hour ahead. The server
 // must use almost no CPU, and a plain record must still wake the fetches.
-func TestIdleCostsNothing(t *testing.T) {
+func TestMeasuredIdleCostsNothing(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("reads CPU time from /proc, which only Linux has")
 	}
@@ -29,7 +30,7 @@ func TestIdleCostsNothing(t *testing.T) {
 	parked := make([]*harness.Conn, fetches)
 	for i := range parked {
 		parked[i] = dial(t, s.Addr())
-		if err := parked[i].Send(harness.FetchRequest(topic, 0, 1<<20, testMax)); err != nil {
+		if err := parked[i].Send(harness.FetchRequest(topic, 0, 1<<20, testenv.Patience)); err != nil {
 			t.Fatal(err)
 		}
 	}

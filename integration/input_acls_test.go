@@ -12,7 +12,7 @@ import (
 )
 
 func TestOnlyAWriterHoldsOrReleasesDeliveries(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	x := startTeams(t, "shop")
 	const config = "chronos.schedule.input.routes"
 	x.run("admin", "topic create orders --partitions 1 --config "+config+"=route")

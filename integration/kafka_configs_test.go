@@ -57,7 +57,7 @@ var kafkaTopicConfigs = map[string]string{
 // TestKafkasTopicConfigsAreAccepted sets each config through each API. Tools that copy topic
 // configs between clusters stop at the first rejected config.
 func TestKafkasTopicConfigsAreAccepted(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	admin := kadm.NewClient(newClient(t, addr))
@@ -99,7 +99,7 @@ func TestKafkasTopicConfigsAreAccepted(t *testing.T) {
 // TestFirstRebalanceWaits checks that the first member of a new classic group waits for
 // group.initial.rebalance.delay.ms, and that DescribeConfigs reports the value.
 func TestFirstRebalanceWaits(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const delay = 1500 * time.Millisecond
 	s := harness.Start(t, harness.Options{
 		Args: []string{"--group-initial-rebalance-delay", delay.String()},

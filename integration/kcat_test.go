@@ -14,7 +14,7 @@ import (
 
 // TestKcatLists shows brokers, topics and partitions.
 func TestKcatLists(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 3)
 	out := harness.Kcat(t, addr, "", "-L", "-t", topic).Stdout
@@ -29,10 +29,10 @@ func TestKcatLists(t *testing.T) {
 // codec, librdkafka logs "not compressing" (with -d msg), sends uncompressed batches and exits with
 // 0. The test therefore also checks the stored codec bits.
 func TestKcatCodecs(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, codec := range codecs {
 		t.Run(codec.name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
 			line := "key:" + compressible + "\n"
@@ -62,7 +62,7 @@ func TestKcatCodecs(t *testing.T) {
 
 // TestKcatIdempotent writes with librdkafka's idempotent producer.
 func TestKcatIdempotent(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	harness.Kcat(t, addr, "a\nb\nc\n", "-P", "-t", topic, "-X", "enable.idempotence=true")
@@ -77,7 +77,7 @@ func TestKcatIdempotent(t *testing.T) {
 // TestKcatGroup consumes in a group twice. The second run must resume at the offset that the first
 // run committed on exit.
 func TestKcatGroup(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	harness.Kcat(t, addr, "a\nb\nc\nd\ne\n", "-P", "-t", topic)
@@ -95,7 +95,7 @@ func TestKcatGroup(t *testing.T) {
 
 // TestKcatQueries asks for offsets by time.
 func TestKcatQueries(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic))
@@ -124,7 +124,7 @@ func TestKcatQueries(t *testing.T) {
 // TestKcatSchedules runs the README's demo: kcat sets a delay header, and the record arrives when
 // it is due.
 func TestKcatSchedules(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	before := time.Now().UnixMilli()

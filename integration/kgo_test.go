@@ -19,11 +19,11 @@ var compressible = strings.Repeat("the same words again and again; ", 40)
 // TestKgoCodecs produces with every codec, checks the codec bits of the stored batches, and reads
 // the records back.
 func TestKgoCodecs(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const count = 50
 	for _, codec := range codecs {
 		t.Run(codec.name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
 			cl := newClient(t, addr, kgo.DefaultProduceTopic(topic),
@@ -49,13 +49,13 @@ func TestKgoCodecs(t *testing.T) {
 
 // TestKgoWithoutIdempotence produces without idempotence under each acks setting.
 func TestKgoWithoutIdempotence(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, acks := range []struct {
 		name string
 		acks kgo.Acks
 	}{{"leader", kgo.LeaderAck()}, {"none", kgo.NoAck()}, {"all", kgo.AllISRAcks()}} {
 		t.Run(acks.name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
 			cl := newClient(t, addr, kgo.DefaultProduceTopic(topic),
@@ -72,7 +72,7 @@ func TestKgoWithoutIdempotence(t *testing.T) {
 
 // TestKgoAutoCreate writes to a topic that does not exist.
 func TestKgoAutoCreate(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := topicName(t)
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic), kgo.AllowAutoTopicCreation())
@@ -114,7 +114,7 @@ func resumeGroup(ctx context.Context, t *testing.T, addr, topic string, ofOne, o
 // TestKgoGroupResumes has one member resume where another left, and checks the final committed
 // offset.
 func TestKgoGroupResumes(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr, ctx := sharedAddr(t), testContext(t)
 	topic := createTopic(t, addr, 1)
 	resumeGroup(ctx, t, addr, topic, groupOpts(topic), groupOpts(topic))
@@ -131,7 +131,7 @@ func TestKgoGroupResumes(t *testing.T) {
 // TestKgoGroupRebalances lets a second member join: both must end up with partitions, and after
 // one of them leaves, the other must have them all again.
 func TestKgoGroupRebalances(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const partitions = 4
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, partitions)

@@ -41,7 +41,7 @@ type adminRecord struct {
 // then while they make the remaining records due now. A record with a confirmed cancellation must
 // never be delivered. A record that was not cancelled must be delivered exactly once.
 func TestKillDuringAdminOps(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

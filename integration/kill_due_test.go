@@ -37,7 +37,7 @@ const (
 // once, none early, in due order within its partition, and a last restart delivers none again.
 func TestKillWhileDue(t *testing.T) {
 	testenv.Slow(t)
-	t.Parallel()
+	harness.Parallel(t)
 	stretched(t, killWhileDue)
 }
 

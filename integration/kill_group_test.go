@@ -11,7 +11,7 @@ import (
 // TestKillKeepsCommits kills the server after an offset commit. The surviving member must be able
 // to commit again, and the next member must resume at the committed offset.
 func TestKillKeepsCommits(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const count, first, second = 60, 20, 15
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 1)

@@ -57,7 +57,7 @@ func startKillTest(t *testing.T) (context.Context, *rand.Rand, *harness.Server) 
 // TestKillDuringBursts kills the server in the middle of bursts, each of 20,000 records due in the
 // same millisecond. Each record is delivered once, none early.
 func TestKillDuringBursts(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	stretched(t, killDuringBursts)
 }
 
@@ -168,7 +168,7 @@ func (r *replaced) record() *kgo.Record {
 // finally with acks=0. Exactly one version of each ID must be delivered, and it must not be older
 // than the last acknowledged version.
 func TestKillWhileReplacing(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	ctx, rng, s := startKillTest(t)
 	topic := createTopic(t, s.Addr(), adminPartitions)
 	options := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner())}
@@ -259,7 +259,7 @@ func checkReplaced(t *testing.T, all []*replaced, delivered map[string]int) {
 // be delivered the requested number of times, in order, without gaps or duplicates, and never
 // early.
 func TestKillWhileRecurring(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	ctx, rng, s := startKillTest(t)
 	topic := createTopic(t, s.Addr(), adminPartitions)
 	records, everyMs := make([]*kgo.Record, recurringRecords), make([]int64, recurringRecords)

@@ -151,7 +151,7 @@ func checkCommitted(t *testing.T, addr, topic string, ends map[string][txnPartit
 // must end once, with the same outcome in every partition as in the response to its producer. A
 // read_committed consumer must see only the committed transactions.
 func TestKillKeepsTransactionsAtomic(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s, topic, all := killWriters(t, "")
 	ends := txnEnds(t, s.Addr(), topic)
 	for _, w := range all {
@@ -175,7 +175,7 @@ func TestKillKeepsTransactionsAtomic(t *testing.T) {
 // scheduled record in each partition. A scheduled record must be delivered once if its transaction
 // committed, and never otherwise.
 func TestKillKeepsTransactionalSchedules(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s, topic, all := killWriters(t, "20ms")
 	cl := newClient(t, s.Addr(), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))

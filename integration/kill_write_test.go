@@ -53,7 +53,7 @@ func controlHeader(name, value string) kgo.RecordHeader {
 // batches alternate between the partition log and the staging log, with five requests in flight.
 // The topic must end up with exactly the acknowledged records, in each producer's order.
 func TestKillUnderWriters(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

@@ -17,13 +17,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestManyHotPartitions checks that very large produce requests succeed. A client that writes to
 // many partitions fills its requests up to its default of 100 MiB, and retries a rejected request
 // forever.
 func TestManyHotPartitions(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const partitions, each = 200, 600
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, partitions)
@@ -62,9 +63,9 @@ const largeMemoryMax = 400_000_000
 // smallCache is for tests of the memory beside the cache, whose default depends on the machine.
 var smallCache = []string{"--cache-memory", "16MiB"}
 
-// TestLargeRequestsTakeBoundedMemory sends requests of 60 MB over many connections at once. The
+// TestMeasuredLargeRequestsTakeBoundedMemory sends requests of 60 MB over many connections at once. The
 // server must queue them and stay below largeMemoryMax.
-func TestLargeRequestsTakeBoundedMemory(t *testing.T) {
+func TestMeasuredLargeRequestsTakeBoundedMemory(t *testing.T) {
 	const partitions, connections = 60, 24
 	server := harness.Start(t, harness.Options{Args: smallCache})
 	topic := createTopic(t, server.Addr(), partitions)
@@ -93,7 +94,7 @@ func TestLargeRequestsTakeBoundedMemory(t *testing.T) {
 func largeFrame(t *testing.T, topic string, partitions, size int) []byte {
 	t.Helper()
 	record := harness.Record(strings.Repeat("v", size))
-	r := harness.ProduceRequest(topic, encode(t, harness.PlainBatch(time.Now().UnixMilli(), record)), testMax)
+	r := harness.ProduceRequest(topic, encode(t, harness.PlainBatch(time.Now().UnixMilli(), record)), testenv.Patience)
 	for i := 1; i < partitions; i++ {
 		p := r.Topics[0].Partitions[0]
 		p.Partition = int32(i)

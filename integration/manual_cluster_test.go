@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // rollingRestarts replaces the page's server with three brokers, and restarts them in turn until the file "finished"
@@ -43,8 +45,8 @@ chronos queue work mails --count 1 -- sh -c 'echo the mail server is busy; exit 
 chronos queue work mails --count 1 -- cat
 `
 
-func TestReadmeDuringRollingRestarts(t *testing.T) {
-	t.Parallel()
+func TestManualReadmeDuringRollingRestarts(t *testing.T) {
+	harness.Parallel(t)
 	requireManualPrograms(t)
 	page, err := os.ReadFile("../README.md")
 	if err != nil {

@@ -58,7 +58,7 @@ var demoLine = regexp.MustCompile(`sent (\d\d:\d\d:\d\d), read (\d\d:\d\d:\d\d)`
 
 // TestManual runs the commands of the README and of each page in docs, and compares their output with the page.
 func TestManual(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	requireManualPrograms(t)
 	paths, err := filepath.Glob("../docs/*/*.md")
 	if err != nil || len(paths) == 0 {
@@ -75,7 +75,7 @@ func TestManual(t *testing.T) {
 		}
 		name := strings.TrimPrefix(strings.TrimPrefix(path, "../"), "docs/")
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			switch name {
 			case "queues/queues.md":
 				checkWorkQueue(t, steps)

@@ -23,7 +23,7 @@ const (
 // TestMessageIDKeepsOffsets checks that a record with a new message ID gets its offset in the
 // response. A duplicate must be acknowledged with offset -1 and not be stored.
 func TestMessageIDKeepsOffsets(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic))
@@ -61,7 +61,7 @@ const (
 // producer ID. They time out at random and retry on a new connection while the earlier request may
 // still be in flight. Every record must be stored exactly once.
 func TestKillUnderMessageIDs(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	s := harness.Start(t, harness.Options{})

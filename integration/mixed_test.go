@@ -23,10 +23,10 @@ const fence = "300"
 // plain and past-due records must be in the log, in batch order, when the response arrives. The
 // others must follow in due order. Only records that had control headers may carry a due time.
 func TestMixedBatches(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, codec := range codecs {
 		t.Run(codec.name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
 			c := dial(t, addr)
@@ -96,7 +96,7 @@ func checkMixed(t *testing.T, all []stored, sentMs int64) {
 // TestRetryAfterDelivery resends a staged batch with the same sequence number after its records
 // were delivered. The duplicate must get the original response and must not be delivered again.
 func TestRetryAfterDelivery(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	c := dial(t, addr)
@@ -132,7 +132,7 @@ func TestRetryAfterDelivery(t *testing.T) {
 // whose position another record forges must still be delivered after a kill and recovery from the
 // logs.
 func TestForgedPositions(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const guesses = 20
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 1)
@@ -176,7 +176,7 @@ func TestForgedPositions(t *testing.T) {
 // TestMirror copies delivered records with their headers to a second topic, as mirroring tools do.
 // The copies must be plain records and must not be scheduled again.
 func TestMirror(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const count = 10
 	addr := sharedAddr(t)
 	source, target := topicName(t), topicName(t)+"-copy"
@@ -210,7 +210,7 @@ func TestMirror(t *testing.T) {
 // TestNamesInsideContent puts the names of control headers in keys, values and similar header
 // names, where they must have no effect.
 func TestNamesInsideContent(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	c := dial(t, addr)
@@ -241,7 +241,7 @@ func TestNamesInsideContent(t *testing.T) {
 // TestExactlyMaxMessageBytes writes batches of the largest size allowed and of one byte more,
 // plain and scheduled. The scheduled one grows by its added headers and is delivered all the same.
 func TestExactlyMaxMessageBytes(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const limit = 4096
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1, "max.message.bytes", strconv.Itoa(limit))

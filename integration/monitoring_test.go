@@ -120,7 +120,7 @@ func promtool(t *testing.T, args ...string) {
 }
 
 func TestAlertRules(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	cases := alertCases(t)
 	for _, r := range alertRules(t) {
 		if r.Alert == "" {
@@ -153,7 +153,7 @@ func TestAlertRules(t *testing.T) {
 
 // TestDashboardQueriesParse gives each query to promtool as a recording rule.
 func TestDashboardQueriesParse(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	text := "groups:\n- name: dashboard\n  rules:\n"
 	for i, q := range dashboardQueries(t) {
 		name := regexp.MustCompile(`\W+`).ReplaceAllString(q.where, "_")
@@ -250,7 +250,7 @@ func TestMonitoringCheckFindsMistakes(t *testing.T) {
 // TestMonitoringUsesExportedMetrics compares the rules, the input of their cases and the dashboard
 // with the samples of real servers.
 func TestMonitoringUsesExportedMetrics(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	exported, queries := exportedSeries{}, dashboardQueries(t)
 	exported.add(harness.Metrics{"up": 1})
 	for _, r := range alertRules(t) {

@@ -15,7 +15,7 @@ import (
 // TestNodeIDZero starts a server with node ID 0, a common choice for the first broker. Clients must
 // find it in every role, and its data directory must stay bound to that ID.
 func TestNodeIDZero(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: []string{"--node-id", "0"}})
 	topic := createTopic(t, s.Addr(), 2)
 	wantRolesOfNodeZero(t, s.Addr(), topic)
@@ -94,7 +94,7 @@ func wantRolesOfNodeZero(t *testing.T, addr, topic string) {
 // TestDefaultNodeID checks that a data directory created without --node-id opens without the flag,
 // but not with --node-id 0.
 func TestDefaultNodeID(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	s.Stop()
 	wantOtherNode(t, s.DataDir(), "--node-id 1", "--node-id", "0")

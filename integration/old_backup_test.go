@@ -22,7 +22,7 @@ func (k *oldCluster) backupDir() string { return filepath.Join(k.dir, "backup") 
 // TestOldBrokersBackup restores the backup that released brokers took before they were killed. The
 // result must have the same contents and the same feature level as their data directories.
 func TestOldBrokersBackup(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for file, format := range oldBackupFormats {
 		for _, size := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%s/brokers=%d", filepath.Base(file), size), func(t *testing.T) {

@@ -42,7 +42,7 @@ func oldArgs() []string {
 // TestOldNodeGrows starts from the data directory of a released single node that was killed. It
 // grows the node into a cluster of three, which must then survive the loss of the first broker.
 func TestOldNodeGrows(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	k := growOld(t)
 	k.await("the first broker has all data", k.verify)
 	k.joinTwo()
@@ -80,7 +80,7 @@ func (k *oldCluster) joinTwo() {
 // archive is named after the commit that wrote it. When a format changes, add an archive with
 // TestWriteOldBrokers and keep the existing ones.
 func TestOldBrokers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	files, err := filepath.Glob("testdata/brokers-*.tar.zst")
 	if err != nil || len(files) == 0 {
 		t.Fatal("there are no old directories of brokers: ", err)
@@ -171,7 +171,7 @@ func TestWriteOldBrokers(t *testing.T) {
 // data directory. A backup of the directory would be older than the state that the other brokers
 // expect of it.
 func TestCorruptBrokerAdvisesEmptyStart(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	k := prepareOldBrokers(t, firstBrokers)
 	for i, pattern := range []string{"metadata/snapshot", "groups/0/*.log"} {
 		s := k.Brokers[i]

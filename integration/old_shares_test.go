@@ -62,7 +62,7 @@ func TestWriteOldShares(t *testing.T) {
 
 // TestOldShares opens the share group state of released servers that were killed.
 func TestOldShares(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	files, err := filepath.Glob("testdata/shares-*.tar.zst")
 	if err != nil || len(files) == 0 {
 		t.Fatal("there is no old data directory: ", err)

@@ -13,18 +13,18 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
 	operatorDiskBytes = 300 << 20
 	operatorDiskLeft  = 12 << 20 // under 10% of the disk, but enough for the test's writes
-	awaitTimeout      = 40 * time.Second
 )
 
 // TestFullDiskIsReported fills the disk of an idle server and frees it again. /health, the
 // metrics and the log must report the nearly full disk, the full disk and the recovery.
 func TestFullDiskIsReported(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	disk := harness.NewSmallDisk(t, operatorDiskBytes)
 	s := harness.Start(t, harness.Options{DataDir: filepath.Join(disk.Dir, "data")})
 	topic, conn := createTopic(t, s.Addr(), 1), dial(t, s.Addr())
@@ -57,7 +57,7 @@ func TestFullDiskIsReported(t *testing.T) {
 // TestDescriptorShortageIsReported exhausts the server's file descriptors. /health must still
 // respond and report the cause.
 func TestDescriptorShortageIsReported(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	open, err := s.Metrics().Sum("process_open_fds")
 	if err != nil {
@@ -75,7 +75,7 @@ func TestDescriptorShortageIsReported(t *testing.T) {
 // TestTopicChangesAreLogged checks that each topic creation and deletion is logged once, also for
 // internal topics, and that empty schedule indexes are not logged.
 func TestTopicChangesAreLogged(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 3)
 	admin := kadm.NewClient(newClient(t, s.Addr()))
@@ -143,7 +143,7 @@ func awaitLog(t *testing.T, s *harness.Server, want string) {
 // returned.
 func await(t *testing.T, what string, cond func() (last string, ok bool)) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), awaitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	for {
 		last, ok := cond()
@@ -152,7 +152,7 @@ func await(t *testing.T, what string, cond func() (last string, ok bool)) {
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("waited %s for %s; it is %q", awaitTimeout, what, last)
+			t.Fatalf("waited %s for %s; it is %q", testenv.Patience, what, last)
 		case <-time.After(clientRetry):
 		}
 	}

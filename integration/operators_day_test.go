@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var updateGolden = flag.Bool("golden.update", false, "rewrite the golden files; review the changes afterwards")
@@ -43,7 +44,7 @@ func (o *operator) output(words ...string) string {
 	if err != nil {
 		o.t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(o.t.Context(), testMax)
+	ctx, cancel := context.WithTimeout(o.t.Context(), testenv.Patience)
 	defer cancel()
 	to := []string{"--http", o.server.HTTPAddr()}
 	if words[0] == "put" {
@@ -126,7 +127,7 @@ func (o *operator) golden(name string) {
 // TestOperatorsDay uses every operation on pending records and kills the server in between.
 // Cancellations, moves and pauses must survive the kills.
 func TestOperatorsDay(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	o := &operator{t: t, server: s}
 	createNamedTopic(t, s.Addr(), "orders", 1)

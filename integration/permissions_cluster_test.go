@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const everyUsersPassword = harness.AdminPassword
@@ -51,9 +52,9 @@ func (c aclCluster) client(user string, opts ...kgo.Opt) *kgo.Client {
 func (c aclCluster) send(s *harness.Server, user, line string) (response string) {
 	c.t.Helper()
 	words := append(strings.SplitN(line, " ", 3), "")
-	client := &http.Client{Timeout: testMax, Transport: &http.Transport{TLSClientConfig: c.security.TLS()}}
+	client := &http.Client{Timeout: testenv.Patience, Transport: &http.Transport{TLSClientConfig: c.security.TLS()}}
 	defer client.CloseIdleConnections()
-	c.must(harness.Eventually(testMax, func() error {
+	c.must(harness.Eventually(testenv.Patience, func() error {
 		r, err := http.NewRequestWithContext(c.t.Context(), words[0], "https://"+s.HTTPAddr()+words[1],
 			strings.NewReader(words[2]))
 		c.must(err)
@@ -101,7 +102,7 @@ func (c aclCluster) expect(user, line string, texts ...string) {
 func (c aclCluster) await(user, line string, texts ...string) {
 	c.t.Helper()
 	for _, s := range c.Brokers {
-		c.must(harness.Eventually(testMax, func() error { return c.check(s, user, line, texts...) }))
+		c.must(harness.Eventually(testenv.Patience, func() error { return c.check(s, user, line, texts...) }))
 	}
 }
 
@@ -130,7 +131,7 @@ func (c aclCluster) createQueue(name string) {
 			{Name: "errors.deadletterqueue.topic.name", Value: new("dlq." + name)},
 		},
 	}}
-	c.must(harness.Eventually(testMax, func() error { // The coordinator may be moving.
+	c.must(harness.Eventually(testenv.Patience, func() error { // The coordinator may be moving.
 		response, err := r.RequestWith(testContext(c.t), c.admin)
 		c.must(err)
 		return kerr.ErrorForCode(response.Resources[0].ErrorCode)

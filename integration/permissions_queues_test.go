@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // testQueues creates a queue through each broker, and so at least twice through a broker that is
@@ -42,7 +43,7 @@ func (c aclCluster) testQueues() {
 	c.expect("creator", "GET /v1/shares/makers-0/jobs", `"jobs":[]`)
 
 	const put = `POST /v1/topics/made-1/records {"key":"k","value":"v","partition":`
-	c.must(harness.Eventually(testMax, func() error {
+	c.must(harness.Eventually(testenv.Patience, func() error {
 		c.must(c.check(c.Brokers[0], "admin", put+"0}", "200 OK"))
 		c.must(c.check(c.Brokers[1], "admin", put+"1}", "200 OK"))
 		return c.check(c.Brokers[2], "admin", "GET /health/details", "share_key_order", "made-1")

@@ -14,12 +14,13 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestPermissionsAcrossBrokers checks that the server does nothing for a user that the user may not
 // do directly. Each HTTP request goes to all three brokers, so most of them need another broker.
 func TestPermissionsAcrossBrokers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := startACLCluster(t)
 	for _, test := range []struct {
 		name string
@@ -88,7 +89,7 @@ func (c aclCluster) page(s *harness.Server, user, query string) (page httpapi.Pa
 func (c aclCluster) testCancel() {
 	c.createTopic("reminders", 3)
 	c.createTopic("others", 3)
-	c.must(harness.Eventually(testMax, func() error {
+	c.must(harness.Eventually(testenv.Patience, func() error {
 		p := c.describeTopic("reminders").Partitions
 		if p[0].Leader != p[0].Replicas[0] || p[1].Leader != p[1].Replicas[0] || p[0].Leader == p[1].Leader {
 			return fmt.Errorf("want different preferred leaders: %+v", p)
@@ -272,7 +273,7 @@ func (c aclCluster) testRecovery() {
 	const request = `POST /v1/cluster/recover {"lost":[2,3]`
 	c.must(c.check(survivor, "", request+"}", "401 Unauthorized"))
 	c.must(c.check(survivor, "admin", "GET /v1/cluster", "200 OK"))
-	c.must(harness.Eventually(testMax, func() error {
+	c.must(harness.Eventually(testenv.Patience, func() error {
 		var plan httpapi.RecoveryPlan
 		response := c.send(survivor, "admin", request+"}")
 		if json.Unmarshal([]byte(strings.TrimPrefix(response, "200 OK")), &plan) != nil {

@@ -29,7 +29,7 @@ func outboxRow(value string, set ...string) kmsg.Record {
 // TestOutboxRows sends ordinary rows, scheduled rows and a cancellation, and kills the server in between, so that
 // it replays their message IDs and its schedule.
 func TestOutboxRows(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const id, cancel, every = "chronos-schedule-id", "chronos-schedule-cancel", "chronos-schedule-every"
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 1)
@@ -73,13 +73,13 @@ func TestOutboxRows(t *testing.T) {
 
 // TestBatchWithoutOffset checks that no client reports an offset for a record of a mixed batch, or for its retry.
 func TestBatchWithoutOffset(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for software, want := range map[string]int64{
 		"apache-kafka-java": -1, "kgo": -1, // These report -1 for every record.
 		"librdkafka": -3, "confluent-kafka-python": -3, "sarama": -3, // These add the record's index.
 	} {
 		t.Run(software, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr := sharedAddr(t)
 			topic, c := createTopic(t, addr, 1), dial(t, addr)
 			hello := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: software, ClientSoftwareVersion: "1"}

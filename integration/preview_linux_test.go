@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // agree runs a command at a terminal, and agrees to each question. It calls meanwhile during the first one.
@@ -39,7 +41,7 @@ func (x teams) agree(line string, meanwhile func()) (screen string) {
 }
 
 func TestCommandsChangeWhatTheyHaveShown(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	x := startTeams(t)
 	produce := func(schedule string) func() {
 		return func() { x.expect("admin", `POST /v1/topics/mails/records {"value":"x"`+schedule+"}", 200, "") }

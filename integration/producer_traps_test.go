@@ -33,7 +33,7 @@ func postTo(t *testing.T, s *harness.Server, path, body string, headers ...strin
 const withoutWarnings = "}]}"
 
 func TestHTTPEnqueueKeepsItsTrace(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const first = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	const second = "00-1af7651916cd43dd8448eb211c80319c-17ad6b7169203331-01"
 	s := harness.Start(t, harness.Options{})
@@ -78,7 +78,7 @@ func TestHTTPEnqueueKeepsItsTrace(t *testing.T) {
 }
 
 func TestMisspelledQueueIsNoticed(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s, w := harness.Start(t, harness.Options{}), newWorkstation(t)
 	const job = `{"value":"v"}`
 	postTo(t, s, "queues", `{"name":"mails"}`).want(t, 200, "")
@@ -98,7 +98,7 @@ func TestMisspelledQueueIsNoticed(t *testing.T) {
 }
 
 func TestKeyOfACancelledRecordIsWarnedOf(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 3)
 	const reminder, cancellation = `{"value":"v","schedule":{"in":"1h","id":"a"}}`, `{"schedule":{"cancel":"a"}}`
@@ -116,7 +116,7 @@ func TestKeyOfACancelledRecordIsWarnedOf(t *testing.T) {
 }
 
 func TestHiddenOffsetsAreLoggedOnce(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	conn := dial(t, s.Addr())
 	for _, c := range [][2]string{{"overdue", "0"}, {"mixed", "1h"}, {"again", "1h"}} {
@@ -137,7 +137,7 @@ func TestHiddenOffsetsAreLoggedOnce(t *testing.T) {
 }
 
 func TestBatchWithIDsSaysWhyItNeedsOtherLeaders(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartSettledCluster(t, 3)
 	postTo(t, c.Broker(1), "queues", `{"name":"thin","partitions":3,"replicas":1}`).want(t, 200, "")
 	s := c.Broker(c.Leader("thin", 0))

@@ -12,7 +12,7 @@ import (
 )
 
 func TestQueueHealthInACluster(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	p := &puller{workstation: newWorkstation(t), c: harness.StartSettledCluster(t, 3), t: t}
 	p.expect(0, "profile set all --bootstrap "+strings.Join(p.c.Addrs(), ","), "")
 	p.expect(0, "profile use all", "")

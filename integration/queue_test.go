@@ -13,7 +13,7 @@ import (
 // TestQueueCreateInACluster runs the command at all brokers at once, as the instances of an
 // application would, and then with a broker that has just been killed.
 func TestQueueCreateInACluster(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c, w := harness.StartSettledCluster(t, 3), newWorkstation(t)
 	var runs sync.WaitGroup
 	for _, addr := range c.Addrs() {
@@ -38,7 +38,7 @@ func TestQueueCreateInACluster(t *testing.T) {
 
 // TestQueueCreateForRunningWorkers adds queues to a group that has a member.
 func TestQueueCreateForRunningWorkers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	server, w := harness.Start(t, harness.Options{}), newWorkstation(t)
 	w.expect(0, "profile set one --bootstrap "+server.Addr(), "")
 	w.expect(0, "profile use one", "")
@@ -53,7 +53,7 @@ func TestQueueCreateForRunningWorkers(t *testing.T) {
 // TestQueueCreatePermissions checks that the permissions in docs/security/access.md are enough, and that the
 // lack of any one of them is found before anything has changed.
 func TestQueueCreatePermissions(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := newWorkstation(t)
 	w.expect(0, "secure ./sec --host localhost"+secureFlags, "")
 	w.serve("localhost", "")

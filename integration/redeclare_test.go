@@ -5,16 +5,16 @@ import (
 	"fmt"
 	"os/exec"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestJobIsDeclaredAgainAtEachBroker(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
 	binary, err := harness.Binary()
@@ -32,7 +32,7 @@ func TestJobIsDeclaredAgainAtEachBroker(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = harness.Eventually(time.Minute, func() error { // A leader may be moving.
+		err = harness.Eventually(testenv.Patience, func() error { // A leader may be moving.
 			out, err := exec.CommandContext(testContext(t), binary, "schedule", "list", "--topic", d.topic, "--id=job",
 				"-o=json", "--http", c.Broker(1).HTTPAddr()).Output()
 			if err != nil {

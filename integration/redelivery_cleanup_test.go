@@ -67,7 +67,7 @@ var cleanupMethods = []struct {
 func TestNoRedeliveryAfterCleanup(t *testing.T) {
 	for _, by := range cleanupMethods {
 		t.Run(by.name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			s := harness.Start(t, harness.Options{Args: []string{
 				"--retention-check-interval", "100ms", "--compaction-check-interval", "100ms",
 			}})

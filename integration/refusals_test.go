@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // yearMs is a year of 365 days.
@@ -20,7 +21,7 @@ const yearMs = 365 * 24 * 3600 * 1000
 // TestControlHeaderRefusals sends a batch whose middle record has an invalid control header. The
 // response must be INVALID_RECORD, with that record's index and an explanation.
 func TestControlHeaderRefusals(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	late := strconv.FormatInt(time.Now().UnixMilli()+11*yearMs, 10)
 	soon := strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10)
 	for _, test := range []struct {
@@ -79,7 +80,7 @@ func TestControlHeaderRefusals(t *testing.T) {
 		{"message id too long", []string{"chronos-message-id", strings.Repeat("a", 256)}, "chronos-message-id"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
 			c := dial(t, addr)
@@ -198,7 +199,7 @@ func invalidBatches(nowMs int64) []invalidBatch {
 // TestBatchRefusals sends invalid batches. Each must get Kafka's error code and write nothing, and
 // the connection must stay open.
 func TestBatchRefusals(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	c := dial(t, addr)
@@ -224,7 +225,7 @@ func TestBatchRefusals(t *testing.T) {
 
 // TestRequestRefusals sends produce requests that are invalid in fields outside the batch.
 func TestRequestRefusals(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	c := dial(t, addr)
@@ -254,7 +255,7 @@ func TestRequestRefusals(t *testing.T) {
 			r.Topics[0].Partitions[0].Records = encode(t, zstd)
 		}, kerr.UnsupportedCompressionType},
 	} {
-		req := harness.ProduceRequest(topic, encode(t, good), testMax)
+		req := harness.ProduceRequest(topic, encode(t, good), testenv.Patience)
 		test.change(req)
 		if p := produceDo(t, c, req); p.ErrorCode != test.want.Code {
 			t.Errorf("%s: code %v, want %v", test.name, kerr.ErrorForCode(p.ErrorCode), test.want)
@@ -267,7 +268,7 @@ func TestRequestRefusals(t *testing.T) {
 
 // TestSequenceRefusals checks one producer's duplicates, sequence gaps and epoch changes.
 func TestSequenceRefusals(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	c := dial(t, addr)

@@ -9,7 +9,7 @@ import (
 
 // A pause must survive deployments to other partitions, and the death of all brokers.
 func TestRunControlsInACluster(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	k := harness.StartCluster(t, 3)
 	d := &clusterOperator{t: t, cluster: k, at: k.Broker(1)}
 	d.awaitOutput("all replicas are in sync", "cluster status")

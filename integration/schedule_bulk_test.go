@@ -16,7 +16,7 @@ import (
 
 // A released recurring record comes back with its next run, which a later page of the same bulk move finds.
 func TestBulkMoveReleasesOneRunOfEachRecurringRecord(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	var records []httpRecord
 	var want []string

@@ -8,7 +8,7 @@ import (
 )
 
 func TestExtendedRecurrencesSurviveTheDeathOfAllBrokers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	k := harness.StartCluster(t, 3)
 	d := &clusterOperator{t: t, cluster: k, at: k.Broker(1)}
 	d.awaitOutput("all replicas are in sync", "cluster status")

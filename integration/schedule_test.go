@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // ahead is the usual delay in the scheduling tests. It exceeds the time that a slow machine needs
@@ -55,10 +57,10 @@ func delayHeader(value string) func(time.Time) kgo.RecordHeader {
 
 // TestKgoSchedules schedules a record in every header format and reads it when it is due.
 func TestKgoSchedules(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, form := range scheduleForms {
 		t.Run(form.name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
 			cl := newClient(t, addr, kgo.DefaultProduceTopic(topic))
@@ -131,7 +133,7 @@ func checkDelivered(t *testing.T, got arrival, sent *kgo.Record) {
 // TestPastIsDueNow produces records whose due time has passed. They must be in the partition log
 // when the response arrives.
 func TestPastIsDueNow(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic))
@@ -152,7 +154,7 @@ func TestPastIsDueNow(t *testing.T) {
 // TestDueOrder produces records in reverse due order. They must be read in due order, with
 // consecutive offsets.
 func TestDueOrder(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	stretched(t, readInDueOrder)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth/authtest"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // workstation runs chronos in a directory that is also its home, so it has its own profiles.
@@ -82,7 +83,7 @@ func (w *workstation) expect(code int, line, want string) string {
 // await repeats a command line until it succeeds and prints want.
 func (w *workstation) await(line, want string) {
 	w.t.Helper()
-	w.check(harness.Eventually(time.Minute, func() error {
+	w.check(harness.Eventually(testenv.Patience, func() error {
 		if out, err := w.command(line).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
 			return errors.New(string(out))
 		}

@@ -21,11 +21,13 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-// TestSecuringARunningClusterFailsNoRequest takes the commands and settings from the steps in docs/security/setup.md.
-func TestSecuringARunningClusterFailsNoRequest(t *testing.T) {
-	t.Parallel()
+// TestManualSecuresARunningCluster takes the commands and settings from the steps in docs/security/setup.md.
+// No request may fail.
+func TestManualSecuresARunningCluster(t *testing.T) {
+	harness.Parallel(t)
 	r := newRollout(t)
 	before := startRolloutLoad(t, "orders.before", r.Addrs())
 
@@ -198,7 +200,7 @@ func startRolloutLoad(t *testing.T, topic string, addrs []string, opts ...kgo.Op
 
 // round writes record n of each partition, reads those records back, and commits their offsets.
 func (l *rolloutLoad) round(n int64) error {
-	ctx, cancel := context.WithTimeout(context.Background(), testMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	value, offsets := strconv.FormatInt(n, 10), kadm.Offsets{}
 	var records []*kgo.Record

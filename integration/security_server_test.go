@@ -63,7 +63,7 @@ func wantWriter(t *testing.T, client *kgo.Client, topic string) {
 }
 
 func TestUsersAndACLsSurviveAKill(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	sec := harness.NewSecurity(t)
 	s := sec.Start()
 	createWriter(t, secureAdmin(t, sec, s), "alice")
@@ -84,7 +84,7 @@ func TestUsersAndACLsSurviveAKill(t *testing.T) {
 
 // TestAKilledBrokerServesNoStaleUsers changes users while broker 3 is down, and then kills the other brokers too.
 func TestAKilledBrokerServesNoStaleUsers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	sec := harness.NewSecurity(t)
 	c := sec.StartCluster(3, "--journal-size=64MiB")
 	stale := c.Broker(3)
@@ -119,7 +119,7 @@ func TestAKilledBrokerServesNoStaleUsers(t *testing.T) {
 
 // The metadata of this cluster can record listeners only after the raise of its level.
 func TestAnOldClusterStartsWithSecuritySettings(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	sec, k := harness.NewSecurity(t), prepareOldBrokers(t, firstBrokers)
 	for _, s := range k.Brokers {
 		sec.Secure(s)
@@ -132,7 +132,7 @@ func TestAnOldClusterStartsWithSecuritySettings(t *testing.T) {
 }
 
 func TestCertificatesAndTheAdminPasswordReload(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const day, password = 24 * time.Hour, "the-new-password"
 	sec := harness.NewSecurity(t)
 	sec.Renew(day)
@@ -174,7 +174,7 @@ func TestCertificatesAndTheAdminPasswordReload(t *testing.T) {
 }
 
 func TestLogsAndMetricsReportLoginsWithoutSecrets(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	sec, issuer, auditFile := harness.NewSecurity(t), authtest.NewIssuer(t), filepath.Join(t.TempDir(), "audit.log")
 	s := sec.Start("--log-level", "debug", "--audit-log", auditFile, "--listeners", "mtls=ssl://{mtls}",
 		"--tls-client-ca", sec.CAFile, "--tls-principal-rules", certs.CommonNameRule,

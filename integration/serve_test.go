@@ -14,9 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
-// TestServeStartsQuickly checks that the server is ready within a second. Other tests share the
-// machine, so the fastest of a few starts counts.
-func TestServeStartsQuickly(t *testing.T) {
+// TestMeasuredServeStartsQuickly checks that the server is ready within a second. The fastest of a
+// few starts counts.
+func TestMeasuredServeStartsQuickly(t *testing.T) {
 	const tries, limit = 5, time.Second
 	s := harness.Start(t, harness.Options{})
 	best := s.Process().ReadyAfter()
@@ -33,7 +33,7 @@ func TestServeStartsQuickly(t *testing.T) {
 // TestStopAndStart checks that a clean restart preserves topic IDs, offsets, producer state and
 // pending records.
 func TestStopAndStart(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	if code, body := s.Health(); code != 200 || strings.TrimSpace(body) != "OK" {
 		t.Errorf("/health returned %d %q", code, body)
@@ -67,7 +67,7 @@ func TestStopAndStart(t *testing.T) {
 // TestRebuiltIndex deletes the schedule index of a killed server. The server must rebuild it,
 // deliver every pending record once and not early, and repeat no earlier delivery.
 func TestRebuiltIndex(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const count = 50
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 1)
@@ -112,7 +112,7 @@ func TestRebuiltIndex(t *testing.T) {
 // TestSecondServerIsRefused starts a second server on a data directory in use: it must exit at
 // once and name the process that holds it.
 func TestSecondServerIsRefused(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	launch, _, err := harness.ServeLaunch(s.DataDir())
 	if err != nil {
@@ -132,7 +132,7 @@ func TestSecondServerIsRefused(t *testing.T) {
 // TestBadFlag misspells a flag. Startup must fail with a message that names the flag and the
 // closest valid one.
 func TestBadFlag(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	launch, _, err := harness.ServeLaunch(t.TempDir(), "--fsync-mod", "batch")
 	if err != nil {
 		t.Fatal(err)

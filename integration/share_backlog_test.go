@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // cancelInBacklog is a story of TestJobControl. No worker connects before the last step.
@@ -70,7 +72,7 @@ func testCancellationWithoutTheTopicsBackoff(d *shareOperator) {
 // One partition of the queue has no leader, and may have jobs. The test uses the route that
 // only counts, because a produced cancellation also looks for pending records in that partition.
 func TestACountFailsInAnIdlePartitionsOutage(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newWatchedQueue(t, 3)
 	q.topic += "-unreplicated"
 	q.must("topic", "create", q.topic, "--partitions", "3", "--replicas", "1",

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const headerCancel = "chronos-schedule-cancel"
@@ -90,7 +91,7 @@ func (d *shareOperator) cancellationSender() func() {
 		d.eventually(func() error {
 			d.turn++
 			resp, err := harness.RoundTrip[*kmsg.ProduceResponse](d.brokers[d.turn%len(d.brokers)].Addr(),
-				harness.ProduceRequest(d.topic, raw, testMax), testMax)
+				harness.ProduceRequest(d.topic, raw, testenv.Patience), testenv.Patience)
 			if err != nil {
 				return err
 			}
@@ -101,7 +102,7 @@ func (d *shareOperator) cancellationSender() func() {
 
 // The retry must spare the jobs that have arrived since its original.
 func TestRetriedCancellationAtANewLeader(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newWatchedQueue(t, 3)
 	q.configure("chronos.share.retry.backoff.ms=600000")
 	q.cluster.AwaitPreferred()
@@ -167,7 +168,7 @@ func testCancellationAfterRetryAfter(t *testing.T, brokers []*harness.Server) {
 // A partition with one replica keeps its leader when the coordinators lose their quorum. The
 // producer does not retry, and the leader crashes before it can tidy the job away.
 func TestACancellationNeedsNoCoordinator(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newWatchedQueue(t, 3)
 	q.topic += "-unreplicated"
 	q.must("topic", "create", q.topic, "--partitions", "1", "--replicas", "1",
@@ -185,7 +186,7 @@ func TestACancellationNeedsNoCoordinator(t *testing.T) {
 	}
 	send := func(topic string) error {
 		resp, err := harness.RoundTrip[*kmsg.ProduceResponse](q.cluster.Broker(leader).Addr(),
-			harness.ProduceRequest(topic, raw, testMax), testMax)
+			harness.ProduceRequest(topic, raw, testenv.Patience), testenv.Patience)
 		if err != nil {
 			return err
 		}

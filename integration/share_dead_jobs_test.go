@@ -80,7 +80,7 @@ func TestDeadLetterKeepsTheRecordToWhichItPoints(t *testing.T) {
 }
 
 func TestDeadLetterKeepsNothingInAnOrdinaryTopic(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newWatchedQueue(t, 1)
 	q.configure("errors.deadletterqueue.copy.record.enable=false")
 	q.put("65", "065")
@@ -99,7 +99,7 @@ func TestDeadLetterKeepsNothingInAnOrdinaryTopic(t *testing.T) {
 
 // The dead letters are larger than what one request may read, and compress well.
 func TestOneRetentionCheckExpiresAllDeadJobs(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const count = 90
 	q := newWatchedQueue(t, 1)
 	letters := q.letters()
@@ -124,7 +124,7 @@ func TestOneRetentionCheckExpiresAllDeadJobs(t *testing.T) {
 }
 
 func TestHealthNamesATopicOfJobsThatNothingCleansUp(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newWatchedQueue(t, 1)
 	q.must("topic", "alter", q.topic, "--config", "chronos.share.retention.wait=true", "--config", "retention.ms=1")
 	q.brokers[0].AddArgs("--topic-defaults", "cleanup.policy=compact")
@@ -165,7 +165,7 @@ func TestEveryShareGroupKeepsItsFailedJobs(t *testing.T) {
 }
 
 func TestOnlyAKafkaClientsRejectionDropsARecordOutsideAQueue(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newRawQueue(t, harness.Start(t, harness.Options{}).Addr(), "share.delivery.count.limit", "2")
 	q.put(2)
 	a := q.join("a")

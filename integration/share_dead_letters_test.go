@@ -44,7 +44,7 @@ func rejectedAt(offset int) string {
 }
 
 func TestShareLettersSayWhy(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newRawQueue(t, sharedAddr(t), "share.delivery.count.limit", "2",
 		"errors.deadletterqueue.copy.record.enable", "true")
 	q.create("dlq."+q.name, dlqEnableConfig, "true")
@@ -63,10 +63,10 @@ func TestShareLettersSayWhy(t *testing.T) {
 // TestShareLettersWait checks that dead letters wait until their topic is usable, without blocking
 // other records.
 func TestShareLettersWait(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, cause := range []string{"missing", "not enabled"} {
 		t.Run(cause, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			s, topic := harness.Start(t, harness.Options{}), "dlq."+topicName(t)
 			a, b := twoOwners(t, s.Addr(), dlqTopicConfig, topic)
 			if cause != "missing" {
@@ -89,7 +89,7 @@ func TestShareLettersWait(t *testing.T) {
 }
 
 func TestShareLetterExceedsTheLimitOfItsTopic(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newRawQueue(t, sharedAddr(t), dlqTopicConfig, "dlq."+topicName(t))
 	q.create("dlq."+q.name, dlqEnableConfig, "true", "max.message.bytes", "2000")
 	for _, padding := range []int{0, 5000, 0} {
@@ -102,7 +102,7 @@ func TestShareLetterExceedsTheLimitOfItsTopic(t *testing.T) {
 }
 
 func TestShareLetterTopicIsCreated(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: []string{"--errors-deadletterqueue-auto-create-topics"}})
 	a, _ := twoOwners(t, s.Addr(), dlqTopicConfig, "dlq."+topicName(t))
 	a.expect("rejecting", a.ack(ackRange(0, 0, ackReject)), "ok")

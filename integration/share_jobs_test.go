@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/integration/chronostest"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // exitWithSuffix prints a job's value, and exits with the number that follows its first letter.
@@ -304,7 +305,7 @@ func testJobScansAreBounded(t *testing.T, brokers []*harness.Server) {
 	get := func(path, want string) {
 		t.Helper()
 		var body []byte
-		err := harness.Eventually(2*time.Minute, func() error {
+		err := harness.Eventually(testenv.Patience, func() error {
 			resp, err := http.Get("http://" + brokers[0].HTTPAddr() + httpapi.SharePath(d.group) + path)
 			if err != nil {
 				t.Fatal(err)
@@ -391,7 +392,7 @@ func testRedriveKeepsJobOptions(t *testing.T, brokers []*harness.Server) {
 // TestInterruptedRedrive stops a selective redrive between its append and its commit, with a second
 // record that the topic refuses.
 func TestInterruptedRedrive(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := chronostest.Start(t)
 	d := &shareOperator{t: t, group: "jobs", topic: "jobs", client: newClient(t, s.Addr(),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))}

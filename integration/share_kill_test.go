@@ -17,6 +17,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var shareKills = flag.Int("share.kills", 4, "how often TestKillUnderRetriesAndLetters kills")
@@ -94,7 +95,7 @@ func killUnderJobs(t *testing.T, servers []*harness.Server) {
 		s.Kill()
 		s.Up()
 	}
-	if err := harness.Eventually(90*time.Second, func() error {
+	if err := harness.Eventually(testenv.Patience, func() error {
 		return b.checkFinished(ctx, producer, jobs)
 	}); err != nil {
 		t.Error(err)
@@ -174,7 +175,7 @@ func (b *jobTracker) verify(jobs int) error {
 
 func (b *jobTracker) await(t *testing.T, check func() error) {
 	t.Helper()
-	if err := harness.Eventually(90*time.Second, func() error {
+	if err := harness.Eventually(testenv.Patience, func() error {
 		b.Lock()
 		defer b.Unlock()
 		return check()

@@ -9,10 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestShareLimits(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{
 		Args: []string{"--group-share-max-size", "3", "--group-share-max-share-sessions", "2"},
 	})
@@ -31,7 +32,7 @@ func TestShareLimits(t *testing.T) {
 // TestShareLocksAreLimited checks that the lock limit counts only acquired records, so that one
 // slow record does not block later ones.
 func TestShareLocksAreLimited(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newRawQueue(t, sharedAddr(t), "share.partition.max.record.locks", "100")
 	q.put(300)
 	a := q.join("a")
@@ -41,7 +42,7 @@ func TestShareLocksAreLimited(t *testing.T) {
 }
 
 func TestShareConfigsAreBounded(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newRawQueue(t, sharedAddr(t))
 	for _, c := range [][2]string{
 		{"share.record.lock.duration.ms", "999"},
@@ -81,7 +82,7 @@ func (m *rawMember) renew(byFetch bool, first, last int64) string {
 // TestShareLocksExpire checks that locks expire unless they are renewed. A renewal also keeps the records of
 // the same fetch, but not those that were fetched more than a second earlier.
 func TestShareLocksExpire(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	stretched(t, renewSomeLocks)
 }
 
@@ -108,7 +109,7 @@ func renewSomeLocks(t *testing.T, stretch time.Duration) (tooLate error) {
 	q.put(6)
 	expect("a takes more", a.acquire(6), "2-7#1")
 	got := "ok"
-	for deadline := time.Now().Add(testMax); got == "ok" && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(testenv.Patience); got == "ok" && time.Now().Before(deadline); {
 		round, before = time.Now(), round
 		expect("renewing", a.renew(false, 2, 3)+a.renew(true, 4, 5), "okok")
 		r := b.waitingFetch(6)
@@ -123,7 +124,7 @@ func renewSomeLocks(t *testing.T, stretch time.Duration) (tooLate error) {
 }
 
 func TestShareRenewalIsSwitchedOff(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	a, b := twoOwners(t, sharedAddr(t), "share.renew.acknowledge.enable", "false")
 	a.expect("ShareAcknowledge", a.renew(false, 0, 4), notOwned)
 	a.expect("ShareFetch", a.renew(true, 0, 4), notOwned)
@@ -158,7 +159,7 @@ func (m *rawMember) fetchOffsets(r *kmsg.ShareFetchRequest) (words string, offse
 }
 
 func TestShareLargeBatchesAreCutDown(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, codec := range codecs {
 		t.Run(codec.name, func(t *testing.T) {
 			q := newRawQueue(t, sharedAddr(t))
@@ -182,7 +183,7 @@ func TestShareLargeBatchesAreCutDown(t *testing.T) {
 }
 
 func TestShareFetchBytes(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newRawQueue(t, sharedAddr(t))
 	for range 8 {
 		q.append(q.batchOf(1, 1000))
@@ -205,13 +206,13 @@ func TestShareFetchBytes(t *testing.T) {
 	}
 	q.expect("accepting it", a.ack(ackRange(7, 7, ackAccept)), "ok")
 	r, began = a.waitingFetch(100), time.Now()
-	r.MinBytes = 2*size + size/2
+	r.MinBytes, r.MaxWaitMillis = 2*size+size/2, int32(testenv.Patience.Milliseconds())
 	a.send(r)
 	for range 3 {
 		q.append(q.batchOf(1, 1000))
 	}
 	q.expect("enough", a.receive(), "8-10#1")
-	if time.Since(began) >= 10*time.Second {
+	if time.Since(began) >= testenv.Patience {
 		t.Error("a fetch that reached MinBytes returned only at its timeout")
 	}
 }

@@ -27,7 +27,7 @@ func (q *rawQueue) putWithRetries(first, records int) {
 // TestShareGroupKeepsItsProgress checks that a share group keeps its progress across leader epochs
 // with and without records, and when its node becomes a cluster.
 func TestShareGroupKeepsItsProgress(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	q := newRawQueue(t, s.Addr())
 	q.put(3)
@@ -57,7 +57,7 @@ func TestShareGroupKeepsItsProgress(t *testing.T) {
 // records than it had before. The share group must rewind and deliver all of them. So must a group
 // that was only reset and never fetched.
 func TestShareGroupRewindsAfterDataLoss(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3, "--accept-loss")
 	q := newRawQueue(t, c.Broker(1).Addr())
 	leader := c.Broker(c.Leader(q.name, 0))
@@ -85,7 +85,7 @@ func TestShareGroupRewindsAfterDataLoss(t *testing.T) {
 // TestShareResetNeedsTheLeader checks that a reset fails while the partition has no leader. Without
 // the leader epoch, the group could not detect data loss below its new start offset.
 func TestShareResetNeedsTheLeader(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	q := newRawQueue(t, c.Broker(1).Addr())
 	findCoordinator := func() { q.c = dial(t, c.Broker(c.Coordinator(harness.GroupCoordinator, q.name)).Addr()) }

@@ -6,12 +6,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // watchedQueue is a share group on dedicated brokers, so that their health conditions concern only
@@ -32,10 +32,10 @@ func newWatchedQueue(t *testing.T, size int) watchedQueue {
 }
 
 func onNodeAndCluster(t *testing.T, test func(q watchedQueue)) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			test(newWatchedQueue(t, size))
 		})
 	}
@@ -58,7 +58,7 @@ func (q watchedQueue) startAll() {
 
 func (q watchedQueue) retry(try func() error) {
 	q.t.Helper()
-	if err := harness.Eventually(time.Minute, try); err != nil {
+	if err := harness.Eventually(testenv.Patience, try); err != nil {
 		q.t.Fatal(err)
 	}
 }
@@ -192,7 +192,7 @@ func TestShareLagAndDropsWithoutWorkers(t *testing.T) {
 }
 
 func TestShareLagIsUnknownWithoutALeader(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newWatchedQueue(t, 3)
 	q.topic += "-unreplicated"
 	q.must("topic", "create", q.topic, "--partitions", "3", "--replicas", "1")
@@ -214,7 +214,7 @@ func TestShareLagIsUnknownWithoutALeader(t *testing.T) {
 
 // A partition with one replica keeps its leader when the coordinators lose their quorum.
 func TestRetentionWaitsForAMissingCoordinator(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newWatchedQueue(t, 3)
 	q.topic += "-unreplicated"
 	q.must("topic", "create", q.topic, "--partitions", "1", "--replicas", "1",
@@ -263,7 +263,7 @@ func TestIdleShareMembersGetTheHotPartition(t *testing.T) {
 }
 
 func TestRetentionBySizeWaitsForTheSlowestShareGroup(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newWatchedQueue(t, 1)
 	q.must("topic", "alter", q.topic, "--config", "internal.segment.bytes=16384")
 	raw := q.atCoordinator()

@@ -51,7 +51,7 @@ func (q *rawQueue) deleteBelow(offset int64) {
 }
 
 func TestShareAutoOffsetReset(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for reset, want := range map[string]string{
 		"earliest": "1-6#1", "latest": "6-6#1", "by_duration:PT90M": "2-6#1", "by_duration:PT1M": "6-6#1",
 		"by_duration:P99999D": "1-6#1",
@@ -77,7 +77,7 @@ func TestShareAutoOffsetReset(t *testing.T) {
 }
 
 func TestShareOffsetsAreResetAndDeleted(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	a, b := twoOwners(t, sharedAddr(t))
 	q, name := a.rawQueue, a.name
 	q.expect("a reset with members", q.reset(name, name, 0, 12), "group NON_EMPTY_GROUP")
@@ -105,7 +105,7 @@ func TestShareOffsetsAreResetAndDeleted(t *testing.T) {
 // TestShareStartOutOfRange checks that a start offset outside the log is clamped to the nearest
 // valid offset.
 func TestShareStartOutOfRange(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newRawQueue(t, sharedAddr(t))
 	q.put(5)
 	q.deleteBelow(3)
@@ -122,7 +122,7 @@ func TestShareStartOutOfRange(t *testing.T) {
 }
 
 func TestShareOffsetsAreRefused(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const unknown, notFound = "UNKNOWN_TOPIC_OR_PARTITION", "group GROUP_ID_NOT_FOUND"
 	q := newRawQueue(t, sharedAddr(t))
 	name, none, classic := q.name, q.name+"-none", q.name+"-classic"
@@ -160,7 +160,7 @@ func TestShareOffsetsAreRefused(t *testing.T) {
 }
 
 func TestShareRecordsAreDeleted(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	a, b := twoOwners(t, sharedAddr(t))
 	a.expect("releasing", b.ack(ackRange(5, 9, ackRelease)), "ok")
 	a.deleteBelow(8)
@@ -173,7 +173,7 @@ func TestShareRecordsAreDeleted(t *testing.T) {
 }
 
 func TestShareRecordsAreCompacted(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: []string{"--compaction-check-interval", "20ms"}})
 	q := newRawQueue(t, s.Addr())
 	q.expect("compacting", q.set(kmsg.ConfigResourceTypeTopic, q.name, "cleanup.policy", "compact",

@@ -176,10 +176,10 @@ func (d *shareOperator) awaitDeadLetters(n int) {
 }
 
 func TestShareOperator(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			args := []string{"--group-share-min-record-lock-duration", "1s"}
 			var brokers []*harness.Server
 			if size == 1 {

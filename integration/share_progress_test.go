@@ -13,7 +13,7 @@ import (
 // from three brokers. It reaches the last broker's jobs only after the lock duration, yet no lock
 // may expire.
 func TestASteadyWorkerLosesNoLock(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const jobs, jobTime = 90, 300 * time.Millisecond
 	c := harness.StartSettledCluster(t, 3)
 	d, ctx := newShareOperator(t, c.Brokers, "share.record.lock.duration.ms=15000"), testContext(t)

@@ -46,7 +46,7 @@ func wantUntouched(a, b *rawMember) {
 // TestShareAcknowledgementsAreRefused checks that ShareAcknowledge and ShareFetch reject invalid
 // acknowledgements without applying any part of them.
 func TestShareAcknowledgementsAreRefused(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for name, c := range map[string]struct {
 		acks []rawAck
 		want string
@@ -82,7 +82,7 @@ func TestShareAcknowledgementsAreRefused(t *testing.T) {
 }
 
 func TestShareAcknowledgedTwice(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	a, b := twoOwners(t, sharedAddr(t))
 	a.expect("one type per record", a.ack(ackRange(1, 4, ackAccept, ackRelease, ackReject, ackGap)), "ok")
 	for offset := range int64(4) {
@@ -99,7 +99,7 @@ func TestShareAcknowledgedTwice(t *testing.T) {
 }
 
 func TestShareRequestsAreRefused(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	type (
 		fetch = kmsg.ShareFetchRequest
 		ack   = kmsg.ShareAcknowledgeRequest
@@ -147,7 +147,7 @@ func TestShareRequestsAreRefused(t *testing.T) {
 // TestShareSessionEnds checks that the end of a share session releases the member's records at
 // once, long before their locks expire.
 func TestShareSessionEnds(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	accept := ackRange(0, 1, ackAccept)
 	for name, end := range map[string]func(a *rawMember){
 		"by an acknowledgement": func(a *rawMember) {
@@ -180,7 +180,7 @@ func TestShareSessionEnds(t *testing.T) {
 }
 
 func TestShareSessionIsOpenedAgain(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	a, b := twoOwners(t, sharedAddr(t))
 	a.session = 0
 	a.expect("on its connection", a.do(a.fetch(0)), "ok")
@@ -192,7 +192,7 @@ func TestShareSessionIsOpenedAgain(t *testing.T) {
 }
 
 func TestShareRequestsForUnknownPartitions(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	a, b := twoOwners(t, sharedAddr(t))
 	other := a.create(a.name + "-other")
 	for i, c := range []struct {
@@ -233,7 +233,7 @@ func (q *rawQueue) stateOf(group string) string {
 }
 
 func TestShareHeartbeatsAreRefused(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	type beat = kmsg.ShareGroupHeartbeatRequest
 	a, b := twoOwners(t, sharedAddr(t))
 	stale := a.epoch
@@ -266,7 +266,7 @@ func TestShareHeartbeatsAreRefused(t *testing.T) {
 }
 
 func TestShareCoordinatorIsFound(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newRawQueue(t, sharedAddr(t))
 	id := base64.RawURLEncoding.EncodeToString(q.id[:])
 	find := func(version int16, key string) string {
@@ -287,7 +287,7 @@ func TestShareCoordinatorIsFound(t *testing.T) {
 }
 
 func TestShareErrorsAreLogged(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	a, _ := twoOwners(t, s.Addr())
 	a.expect("of another", a.ack(ackRange(7, 7, ackAccept)), notOwned)

@@ -8,7 +8,7 @@ import (
 
 // Each broker is killed in turn, so both the leaders and the coordinator change after the reset.
 func TestAResetLeavesOutCancelledJobsAfterFailovers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartSettledCluster(t, 3)
 	d := cutoffsOperator(t, c)
 	cancel := func(id string) { d.produce(d.record(1, "", "", headerCancel+"="+id)) }

@@ -56,7 +56,7 @@ func (m *rawMember) process(deliveries int, ack int8, got func(offset int64, cou
 // TestManyRetriesBlockNoFreshJob checks that a new job is delivered after a crash while 150,000
 // jobs wait for a retry. Their state is too large for one snapshot record.
 func TestManyRetriesBlockNoFreshJob(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	q := queueOfJobs(t, s.Addr(), 150_000, time.Hour)
 	q.join("a").process(150_000, ackRelease, func(int64, int16) {})

@@ -14,7 +14,7 @@ import (
 
 // TestOrderlyLeaderChangesRepeatNoJob keeps a worker busy, so that it holds a record at almost every moment.
 func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()
@@ -55,7 +55,7 @@ func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
 // TestALongJobDoesNotHoldUpThePreferredLeader checks that leadership moves away and back while a job
 // runs, and that the job keeps its lock. On the way back, the worker's connection stays open.
 func TestALongJobDoesNotHoldUpThePreferredLeader(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()

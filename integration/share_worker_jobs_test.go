@@ -27,10 +27,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestShareWorkers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	brokers := []*harness.Server{harness.Start(t, harness.Options{})}
 	for name, test := range map[string]func(*testing.T, []*harness.Server){
 		"work-slots": testWorkSlots, "work-failures": testWorkFailures, "work-suspended": testWorkSuspended,
@@ -40,7 +41,7 @@ func TestShareWorkers(t *testing.T) {
 		"work-defer": testWorkDefer,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			test(t, brokers)
 		})
 	}
@@ -247,7 +248,8 @@ func testPushStatuses(t *testing.T, brokers []*harness.Server) {
 // testPushRetryAfterDate checks that the list of jobs has the reason and the endpoint's time.
 func testPushRetryAfterDate(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers)
-	due := time.Now().Add(time.Hour).Truncate(time.Second)
+	began := time.Now()
+	due := began.Add(time.Hour).Truncate(time.Second)
 	endpoint := &hookLog{respond: func(w http.ResponseWriter, _ *http.Request, _ string) {
 		w.Header().Set("Retry-After", due.UTC().Format(http.TimeFormat))
 		http.Error(w, "maintenance", http.StatusServiceUnavailable)
@@ -260,7 +262,7 @@ func testPushRetryAfterDate(t *testing.T, brokers []*harness.Server) {
 	}
 	out := d.must("share", "jobs", d.group, "-o", "json")
 	err := json.Unmarshal([]byte(out), &job)
-	if late := time.UnixMilli(job.NextAttemptMs).Sub(due); err != nil || late < 0 || late > testMax ||
+	if late := time.UnixMilli(job.NextAttemptMs).Sub(due); err != nil || late < 0 || late > time.Since(began) ||
 		job.State != "waiting" || job.Failure != "HTTP 503 Service Unavailable: maintenance" {
 		t.Errorf("the job is due at %v, but is listed as %s (%v)", due, out, err)
 	}
@@ -363,7 +365,7 @@ func testPushOutage(t *testing.T, brokers []*harness.Server) {
 // TestShareWorkersOutliveALeader kills one of three brokers while both kinds of worker hold a job from
 // each partition. The workers must finish every job, and must repeat only jobs that they held.
 func TestShareWorkersOutliveALeader(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const jobs, concurrency = 150, 6
 	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
@@ -410,7 +412,7 @@ func TestShareWorkersOutliveALeader(t *testing.T) {
 	close(opened)
 	_ = gate.Close()
 	for group, cmd := range map[string]*exec.Cmd{d.group: push, shell.group: work} {
-		err := harness.Eventually(testMax, func() error {
+		err := harness.Eventually(testenv.Patience, func() error {
 			out, err := d.command("share", "describe", group, "-o", "json").CombinedOutput()
 			if strings.Count(string(out), fmt.Sprintf(`"end":%d,"lag":0`, jobs/3)) != 3 {
 				return errors.Join(err, fmt.Errorf("jobs are left: %s", out))

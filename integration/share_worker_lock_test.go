@@ -75,7 +75,7 @@ func (j *runningJob) awaitKilled() {
 }
 
 func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const shortLock, killed = "share.record.lock.duration.ms=3000", "killed and not accepted"
 	for name, test := range map[string]func(*shareOperator){
 		"killed-worker": func(d *shareOperator) {
@@ -130,7 +130,7 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			s := harness.Start(t, harness.Options{Args: []string{"--group-share-min-record-lock-duration", "1s"}})
 			test(newShareOperator(t, []*harness.Server{s}))
 		})
@@ -139,7 +139,7 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 
 // The server is silent for longer than franz-go's default timeout of 10 s.
 func TestShareWorkerOutlastsASlowServer(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	d := newShareOperator(t, []*harness.Server{s})
 	d.put("a")
@@ -155,7 +155,7 @@ func TestShareWorkerOutlastsASlowServer(t *testing.T) {
 
 // A frozen leader keeps its connections open, and cannot say that the lock is at its successor.
 func TestShareWorkerNoticesThatAFrozenLeaderWasReplaced(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()
@@ -187,7 +187,7 @@ func (d *shareOperator) wantQuietEnd(cmd *exec.Cmd, stderr *bufio.Scanner) {
 
 // One job ends while the server is down, and the other one after the restart.
 func TestShareWorkerKeepsItsJobThroughARestart(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	d := newShareOperator(t, []*harness.Server{s})
 	d.put("a")

@@ -13,13 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestShareWorkerFollowsItsCoordinator checks that a worker keeps sending heartbeats after its
 // coordinator is killed, and after the group moves back. Each step adds a partition, which the
 // worker can discover only through a heartbeat.
 func TestShareWorkerFollowsItsCoordinator(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartSettledCluster(t, 3, "--group-share-min-heartbeat-interval", "200ms",
 		"--group-share-heartbeat-interval", "200ms")
 	d := newShareOperator(t, c.Brokers)
@@ -49,7 +50,7 @@ func TestShareWorkerFollowsItsCoordinator(t *testing.T) {
 func (d *shareOperator) putInNewPartition(at *harness.Server, partition int32) {
 	d.t.Helper()
 	ctx, client := testContext(d.t), newClient(d.t, at.Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	err := harness.Eventually(testMax, func() error {
+	err := harness.Eventually(testenv.Patience, func() error {
 		client.ForceMetadataRefresh()
 		grown, err := kadm.NewClient(client).UpdatePartitions(ctx, int(partition)+1, d.topic)
 		if err := errors.Join(err, grown.Error()); err != nil && !errors.Is(err, kerr.InvalidPartitions) {
@@ -63,7 +64,7 @@ func (d *shareOperator) putInNewPartition(at *harness.Server, partition int32) {
 }
 
 func TestShareWorkerNamesTheFinalAttempt(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := newShareOperator(t, []*harness.Server{harness.Start(t, harness.Options{})}, "share.delivery.count.limit=4")
 	d.put("job")
 	out, err := d.command("share", "work", d.group, d.topic, "-n", "4", "--", "false").CombinedOutput()
@@ -75,7 +76,7 @@ func TestShareWorkerNamesTheFinalAttempt(t *testing.T) {
 
 // TestShareConfigWarnsOfAnUnusableDeadLetterTopic also follows the advice of each warning.
 func TestShareConfigWarnsOfAnUnusableDeadLetterTopic(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := newShareOperator(t, []*harness.Server{harness.Start(t, harness.Options{})})
 	d.must("topic", "create", "dlq.plain")
 	for topic, want := range map[string]string{"dlq.missing": "does not exist", "dlq.plain": "does not accept"} {

@@ -9,9 +9,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // standbyProcess is a running chronos restore --follow.
@@ -45,7 +45,7 @@ func noError(t *testing.T, err error) {
 // awaitHealth waits for a status code and a text, and returns the metrics.
 func (s standbyProcess) awaitHealth(code int, text string) harness.Metrics {
 	s.t.Helper()
-	noError(s.t, harness.Eventually(time.Minute, func() error {
+	noError(s.t, harness.Eventually(testenv.Patience, func() error {
 		request, _ := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+s.addr+"/health", nil)
 		response, err := http.DefaultClient.Do(request)
 		if err != nil {
@@ -78,7 +78,7 @@ func backUpTo(t *testing.T, s *harness.Server, location string) string {
 }
 
 func TestAStandbyCanBeMonitored(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	primary, base := harness.Start(t, harness.Options{}), t.TempDir()
 	location, dir := filepath.Join(base, "backups"), filepath.Join(base, "standby")
 	id := backUpTo(t, primary, location)

@@ -35,9 +35,9 @@ const (
 	startRequestBytes = 16 << 20
 )
 
-// TestStartServesManyPartitionsSoon fills many partitions and times the startup after a kill under
+// TestMeasuredStartServesManyPartitionsSoon fills many partitions and times the startup after a kill under
 // load, a kill without load, and a clean stop.
-func TestStartServesManyPartitionsSoon(t *testing.T) {
+func TestMeasuredStartServesManyPartitionsSoon(t *testing.T) {
 	dir := *startDir
 	if dir == "" {
 		dir = t.TempDir()

@@ -17,11 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-// Timeouts and retry intervals. Tests wait for events, so testMax only ends a test that would hang.
+// Retry intervals of clients.
 const (
-	testMax     = 60 * time.Second
 	clientRetry = 20 * time.Millisecond
 	fetchWaitMs = 250
 )
@@ -83,6 +83,13 @@ func sharedAddr(t *testing.T) string {
 		t.Fatalf("the shared server exited\n%s", shared.process.Logs())
 	default:
 	}
+	// Other tests use the server, so it cannot be ended for its goroutines.
+	began, p := time.Now(), shared.process
+	t.Cleanup(func() {
+		if harness.HasHung(t, began) {
+			t.Logf("server %s, run 1 of 1:\n%s", shared.addr, p.Logs())
+		}
+	})
 	return shared.addr
 }
 
@@ -117,10 +124,10 @@ func stopShared() error {
 	return err
 }
 
-// testContext ends with the test, or after testMax.
+// testContext ends with the test, or after testenv.Patience.
 func testContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), testMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -197,7 +204,7 @@ func produceRaw(
 	t *testing.T, c *harness.Conn, topic string, raw []byte,
 ) kmsg.ProduceResponseTopicPartition {
 	t.Helper()
-	return produceDo(t, c, harness.ProduceRequest(topic, raw, testMax))
+	return produceDo(t, c, harness.ProduceRequest(topic, raw, testenv.Patience))
 }
 
 func produceDo(

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // service is a server with the environment of the packaged unit. The test stands in for systemd.
@@ -67,7 +68,7 @@ func (s service) wantReady(status string) {
 }
 
 func TestSystemdLearnsWhenTheServerAcceptsClients(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := startService(t)
 	s.wantReady("serving")
 	_, err := harness.Metadata(s.addr)
@@ -83,13 +84,13 @@ func TestSystemdLearnsWhenTheServerAcceptsClients(t *testing.T) {
 
 // A script that starts one broker after the other must not wait for a quorum.
 func TestSystemdDoesNotWaitForTheOtherBrokers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.PrepareCluster(t, []string{t.TempDir(), t.TempDir(), t.TempDir()})
 	startService(t, harness.BrokerArgs(1, c.PeerAddrs[0], "--peers", c.Peers())...).wantReady("starting")
 }
 
 func TestTheTimersBackupsAreChecked(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s, location := harness.Start(t, harness.Options{}), t.TempDir()
 	noError(t, newClient(t, s.Addr(), kgo.AllowAutoTopicCreation()).
 		ProduceSync(testContext(t), &kgo.Record{Topic: "orders"}).FirstErr())
@@ -108,7 +109,7 @@ func TestTheTimersBackupsAreChecked(t *testing.T) {
 	intact, err := os.ReadFile(chunks[0])
 	noError(t, err)
 	noError(t, os.WriteFile(chunks[0], make([]byte, len(intact)), 0o600))
-	noError(t, harness.Eventually(time.Minute, func() error {
+	noError(t, harness.Eventually(testenv.Patience, func() error {
 		backUp()
 		if now, _ := os.ReadFile(chunks[0]); !bytes.Equal(now, intact) {
 			return errors.New("the corrupt chunk is still there")

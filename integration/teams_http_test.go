@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -16,7 +17,26 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
+
+// teamCommands create the team of the manual.
+const teamCommands = "chronos user create billing --write 'billing.*' --read 'billing.*' --group 'billing.*' " +
+	`--save-password billing.password
+chronos acl create billing all 'topic:billing.*' 'topic:dlq.billing.*' 'group:billing.*'
+chronos acl create billing all topic:billing.private --deny
+`
+
+func TestManualCreatesTheTestedTeam(t *testing.T) {
+	page, err := os.ReadFile("../docs/security/access.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	shown := regexp.MustCompile(`(?m)^chronos .*create billing .*\n`).FindAllString(string(page), -1)
+	if got := strings.Join(shown, ""); got != teamCommands {
+		t.Errorf("copy the page's commands to teamCommands:\n%s", got)
+	}
+}
 
 // teams is a secure node whose users have the ACLs of the team in the manual.
 type teams struct {
@@ -31,18 +51,16 @@ func startTeams(tb testing.TB, names ...string) teams {
 	x := teams{TB: tb, security: harness.NewSecurity(tb), dir: tb.TempDir()}
 	x.server = x.security.Start()
 	x.client = &http.Client{
-		Timeout: testMax, Transport: &http.Transport{TLSClientConfig: x.security.TLS(), MaxIdleConnsPerHost: 256},
+		Timeout: testenv.Patience, Transport: &http.Transport{TLSClientConfig: x.security.TLS(), MaxIdleConnsPerHost: 256},
 	}
 	tb.Cleanup(x.client.CloseIdleConnections)
-	page, err := os.ReadFile("../docs/security/access.md")
-	x.must(err)
 	password := "--password-file " + x.security.PasswordFile
 	for _, name := range append([]string{"admin"}, names...) {
 		x.run("", fmt.Sprintf("profile set %s --user %[1]s --bootstrap %s --ca %s %s", name, x.server.Addr(),
 			x.security.CAFile, password))
 		own := strings.NewReplacer("--save-password billing.password", password, "billing", name, "'", "", "chronos ", "")
-		for line := range strings.Lines(string(page)) {
-			if name != "admin" && strings.HasPrefix(line, "chronos ") && strings.Contains(line, " create billing ") {
+		for line := range strings.Lines(teamCommands) {
+			if name != "admin" {
 				x.run("admin", own.Replace(line))
 			}
 		}
@@ -105,7 +123,7 @@ func (x teams) expect(user, line string, status int, text string) (body string) 
 
 func (x teams) await(get func() string, texts ...string) {
 	x.Helper()
-	x.must(harness.Eventually(testMax, func() error {
+	x.must(harness.Eventually(testenv.Patience, func() error {
 		for line := range strings.Lines(get()) {
 			if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
 				return nil
@@ -130,7 +148,7 @@ func (x teams) receive(user, queue string) []httpapi.ReceivedJob {
 }
 
 func TestTeamsOverHTTP(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	x := startTeams(t, "billing", "small", "slow", "leaked", "shop")
 	for name, test := range map[string]func(teams){
 		"manual": teams.testManual, "refusals": teams.testRefusedQueues, "fetch quota": teams.testFetchQuota,

@@ -13,11 +13,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestTwoTeams lets team a reach each of its limits in a cluster, while team b keeps working.
 func TestTwoTeams(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := startACLCluster(t)
 	for _, team := range []string{"a", "b"} {
 		c.createUser(team, "Create topic *", "Write topic *", "Read topic *", "Read group *")
@@ -47,7 +48,7 @@ func (c aclCluster) setQuotas(user *string, values map[string]float64) {
 // wantLog checks that a broker has logged a line with all of the texts.
 func (c aclCluster) wantLog(texts ...string) {
 	c.t.Helper()
-	c.must(harness.Eventually(testMax, func() error {
+	c.must(harness.Eventually(testenv.Patience, func() error {
 		for _, s := range c.Brokers {
 		lines:
 			for line := range strings.Lines(s.Logs()) {
@@ -150,7 +151,7 @@ func (c aclCluster) testRecurringQuota() {
 	c.Broker(leader).Kill()
 	c.Broker(leader).Up()
 	var ends kadm.ListedOffsets
-	c.must(harness.Eventually(testMax, func() (err error) {
+	c.must(harness.Eventually(testenv.Patience, func() (err error) {
 		ends, err = kadm.NewClient(c.admin).ListEndOffsets(testContext(c.t), "ticks")
 		return cmp.Or(err, ends.Error())
 	}))
@@ -163,7 +164,7 @@ func (c aclCluster) testMemoryLimit() {
 		return c.send(c.Brokers[0], user, "POST /v1/groups/"+group+`/reset {"to":"earliest","topic":"a.orders"}`)
 	}
 	// A shard that returns to the restarted broker would take a part of the user's memory with it.
-	c.must(harness.Eventually(testMax, func() error {
+	c.must(harness.Eventually(testenv.Patience, func() error {
 		for _, p := range c.describeTopic("__consumer_offsets").Partitions {
 			if p.Leader != p.Replicas[0] {
 				return fmt.Errorf("shard %d is not at its preferred leader", p.Partition)
@@ -191,14 +192,14 @@ func (c aclCluster) testMemoryLimit() {
 		return sum
 	}
 	full, before := kadm.NewClient(c.admin).FindGroupCoordinators(testContext(c.t), group)[group].NodeID, 0.0
-	c.must(harness.Eventually(testMax, func() error { // The metrics are sampled.
+	c.must(harness.Eventually(testenv.Patience, func() error { // The metrics are sampled.
 		if before = used(c.Brokers...); used(c.Broker(full)) < 5000 {
 			return errors.New("the metrics lack the user's memory")
 		}
 		return nil
 	}))
 	c.Broker(full).Kill()
-	c.must(harness.Eventually(testMax, func() error {
+	c.must(harness.Eventually(testenv.Patience, func() error {
 		if after := used(c.Broker(full%3+1), c.Broker((full+1)%3+1)); after < before*0.9 {
 			return fmt.Errorf("the other brokers charge %v bytes, and all three have charged %v", after, before)
 		}

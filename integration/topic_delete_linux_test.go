@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // terminal returns both ends of a new terminal.
@@ -31,7 +33,7 @@ func (x teams) typed(text string) *os.File {
 }
 
 func TestTopicDeleteAsksAtATerminal(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	x := startTeams(t)
 	for _, c := range []struct {
 		flag, answer string
@@ -52,7 +54,7 @@ func TestTopicDeleteAsksAtATerminal(t *testing.T) {
 }
 
 func TestTopicDeleteAsksOnlyBeforeItLosesWork(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	x := startTeams(t)
 	x.run("admin", "topic create plain")
 	x.run("admin", "queue create idle")
@@ -73,7 +75,7 @@ func TestTopicDeleteAsksOnlyBeforeItLosesWork(t *testing.T) {
 }
 
 func TestTopicAlterAsksBeforeItDeletes(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	x := startTeams(t)
 	x.run("admin", "topic create plain --config retention.ms=-1")
 	x.expect("admin", `POST /v1/topics/plain/records {"value":"x"}`, 200, "")

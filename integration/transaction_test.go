@@ -5,13 +5,16 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestReadersWaitForTheCommit checks that only read_uncommitted consumers see the records of an
 // open transaction. The commit must wake a read_committed fetch long before its timeout.
 func TestReadersWaitForTheCommit(t *testing.T) {
-	t.Parallel()
-	const wait = 30 * time.Second
+	harness.Parallel(t)
+	const wait = testenv.Patience
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	committed := newClient(t, addr, kgo.ConsumeTopics(topic), kgo.FetchMaxWait(wait),

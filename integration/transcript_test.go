@@ -46,7 +46,7 @@ var kafkaAddr = flag.String("kafka.addr", "", "address of a new Kafka to record 
 
 // TestTranscripts compares the responses to group and transaction requests with Kafka's.
 func TestTranscripts(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	files, err := filepath.Glob(transcripts)
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts: %v", err)
@@ -62,7 +62,7 @@ func TestTranscripts(t *testing.T) {
 				record(t, file, lines)
 				return
 			}
-			t.Parallel()
+			harness.Parallel(t)
 			asKafka := []string{"--transaction-max-timeout=15m"} // The transcripts have Kafka's default.
 			p := newReplay(t, harness.Start(t, harness.Options{Args: asKafka}).Addr())
 			for i, line := range lines {

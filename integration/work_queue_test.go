@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func work(ctx context.Context, addr string, send func(to []byte) error) error {
@@ -42,7 +43,7 @@ func work(ctx context.Context, addr string, send func(to []byte) error) error {
 // retryWaits are the retry backoffs of the manual's job queue. Jitter adds up to a fifth.
 var retryWaits = []time.Duration{time.Second, 3 * time.Second, 4 * time.Second}
 
-// retrySlack is how late a retry may be on a busy machine.
+// retrySlack is how late a retry may be.
 const retrySlack = 3 * time.Second
 
 // awaitArchived waits until the group's start offset has passed the failed and the redriven job. The
@@ -50,33 +51,29 @@ const retrySlack = 3 * time.Second
 const awaitArchived = `for _ in {1..500}; do chronos share describe mails | grep -E '^mails +0 +3 ' && break; done
 `
 
-// checkWorkQueue runs the manual's job queue example in the shell. At the same time it runs the
-// example on a second server with the function work, which must be identical to the manual's worker
-// in Go.
+// workQueueSetup has the commands with which the manual's job queue example begins.
+const workQueueSetup = `chronos queue create mails --attempts 4 --backoff-max 4s
+printf 'ann@example.org\nnobody\n' | chronos produce mails -p 0
+`
+
+// checkWorkQueue runs the manual's job queue example in the shell. The page's first commands and its worker in Go
+// must be those of TestWorkQueueRetries.
 func checkWorkQueue(t *testing.T, steps []manualStep) {
 	source, err := os.ReadFile("work_queue_test.go")
 	code := harness.Snippet(t, "queues/kafka-workers.md", "```go")
 	if err != nil || !strings.Contains(string(source), "\n\n"+code+"\n") {
 		t.Fatalf("the page's worker is not the one that is tested (%v):\n%s", err, code)
 	}
-	other := harness.Start(t, harness.Options{})
+	var setup string
 	for _, s := range steps {
 		if strings.HasPrefix(s.command, "chronos queue work") {
 			break
 		}
-		runCommands(t, other, s.command)
+		setup += s.command
 	}
-	ctx, stop := context.WithCancel(t.Context())
-	tries, ended := map[string][]time.Time{}, make(chan error, 1)
-	go func() {
-		ended <- work(ctx, other.Addr(), func(to []byte) error {
-			tries[string(to)] = append(tries[string(to)], time.Now())
-			if !slices.Contains(to, '@') {
-				return errors.New("no address")
-			}
-			return nil
-		})
-	}()
+	if setup != workQueueSetup {
+		t.Errorf("copy the page's first commands to workQueueSetup:\n%s", setup)
+	}
 	describe := slices.IndexFunc(steps, func(s manualStep) bool {
 		return strings.HasPrefix(s.command, "chronos queue describe")
 	})
@@ -89,10 +86,27 @@ func checkWorkQueue(t *testing.T, steps []manualStep) {
 	if time.Since(began) < 8*time.Second {
 		t.Errorf("the retries in the shell took only %v", time.Since(began))
 	}
-	letterCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	letter, err := exec.CommandContext(letterCtx, mustBinary(t), "consume", "dlq.mails", "-n", "1",
-		"--bootstrap", other.Addr()).Output()
+}
+
+// TestWorkQueueRetries runs the manual's job queue example with the manual's worker in Go.
+func TestWorkQueueRetries(t *testing.T) {
+	harness.Parallel(t)
+	requireManualPrograms(t)
+	s := harness.Start(t, harness.Options{})
+	runCommands(t, s, workQueueSetup)
+	ctx, stop := context.WithCancel(testContext(t))
+	tries, ended := map[string][]time.Time{}, make(chan error, 1)
+	go func() {
+		ended <- work(ctx, s.Addr(), func(to []byte) error {
+			tries[string(to)] = append(tries[string(to)], time.Now())
+			if !slices.Contains(to, '@') {
+				return errors.New("no address")
+			}
+			return nil
+		})
+	}()
+	letter, err := exec.CommandContext(ctx, mustBinary(t), "consume", "dlq.mails", "-n", "1",
+		"--bootstrap", s.Addr()).Output()
 	stop()
 	if err = errors.Join(err, <-ended); err != nil || string(letter) != "nobody\n" ||
 		len(tries["ann@example.org"]) != 1 || len(tries["nobody"]) != 1+len(retryWaits) {
@@ -101,11 +115,14 @@ func checkWorkQueue(t *testing.T, steps []manualStep) {
 	for i, want := range retryWaits {
 		waited := tries["nobody"][i+1].Sub(tries["nobody"][i])
 		t.Logf("retry %d after %v", i+1, waited)
-		if waited < want || waited > want+want/5+retrySlack {
+		if waited < want || waited > testenv.Limit(t, want+want/5+retrySlack) {
 			t.Errorf("retry %d has come after %v, want %v", i+1, waited, want)
 		}
 	}
 }
+
+// TestMeasuredWorkQueueRetries also requires that no retry is late.
+func TestMeasuredWorkQueueRetries(t *testing.T) { TestWorkQueueRetries(t) }
 
 func mustBinary(t *testing.T) string {
 	t.Helper()

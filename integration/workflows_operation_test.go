@@ -40,7 +40,7 @@ func napOf(ms int64) *run.Suspension {
 
 // No broker has a replica both before and after the move.
 func TestRunsMoveWithTheirPartitions(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3, shortFlowLocks...)
 	q := &flowQueue{t: t, name: "orders", addrs: []string{c.Broker(2).HTTPAddr(), c.Broker(3).HTTPAddr()}}
 	q.must("POST /queues", map[string]any{
@@ -95,7 +95,7 @@ func TestRunsMoveWithTheirPartitions(t *testing.T) {
 }
 
 func TestWritesOfRunsCountTowardTheProduceQuota(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	large := jsonText(strings.Repeat("v", 50_000))
 	for name, write := range map[string]func(q *flowQueue, addr string){
 		"a request": func(q *flowQueue, _ string) {
@@ -117,7 +117,7 @@ func TestWritesOfRunsCountTowardTheProduceQuota(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			s := harness.Start(t, harness.Options{Args: shortFlowLocks})
 			q := newFlowQueue(t, "orders", s)
 			newWorkstation(t).expect(0, "quota set --user ANONYMOUS --produce-rate 100 --bootstrap "+s.Addr(), "")
@@ -133,7 +133,7 @@ func TestWritesOfRunsCountTowardTheProduceQuota(t *testing.T) {
 }
 
 func TestWorkflowQueueRefusesKafkaWorkersAndCompaction(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: shortFlowLocks})
 	q, admin := newFlowQueue(t, "orders", s), kadm.NewClient(newClient(t, s.Addr()))
 	q.change(startEcho, "a", run.Done)
@@ -167,7 +167,7 @@ func TestWorkflowQueueRefusesKafkaWorkersAndCompaction(t *testing.T) {
 }
 
 func TestASkipOfOverdueRecordsSparesRuns(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w, backup := newWorkstation(t), t.TempDir()
 	s := harness.Start(t, harness.Options{Args: shortFlowLocks})
 	q := newFlowQueue(t, "orders", s)
@@ -200,8 +200,8 @@ func TestASkipOfOverdueRecordsSparesRuns(t *testing.T) {
 	q.checkOrder("waiting")
 }
 
-func TestTheManualsKcatStartsAndSignalsARun(t *testing.T) {
-	t.Parallel()
+func TestManualKcatStartsAndSignalsARun(t *testing.T) {
+	harness.Parallel(t)
 	requireManualPrograms(t)
 	s := harness.Start(t, harness.Options{})
 	runCommands(t, s, harness.Snippet(t, "queues/workflows.md", "```sh",

@@ -23,6 +23,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/timer/run"
 )
 
@@ -65,7 +66,7 @@ func (q *flowQueue) send(ctx context.Context, route string, body any) (status in
 	r, _ := http.NewRequestWithContext(ctx, method, "http://"+addr+"/v1"+path, bytes.NewReader(encoded))
 	r.Header.Set("Content-Type", "application/json")
 	r.Close = true // The brokers restart.
-	got, err := (&http.Client{Timeout: testMax}).Do(r)
+	got, err := (&http.Client{Timeout: testenv.Patience}).Do(r)
 	if err == nil {
 		defer got.Body.Close()
 		response, err = io.ReadAll(got.Body)
@@ -78,7 +79,7 @@ func (q *flowQueue) send(ctx context.Context, route string, body any) (status in
 
 // call repeats a request for as long as the brokers are unavailable.
 func (q *flowQueue) call(ctx context.Context, route string, body, into any) (err error) {
-	_ = harness.Eventually(testMax, func() error {
+	_ = harness.Eventually(testenv.Patience, func() error {
 		status, response := q.send(ctx, route, body)
 		err = fmt.Errorf("%s: %d %s", route, status, response)
 		switch {
@@ -299,7 +300,7 @@ func (q *flowQueue) survive(faults ...func()) {
 }
 
 func TestRunsSurviveKills(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: shortFlowLocks})
 	newFlowQueue(t, "orders", s).survive(s.Restart, s.Restart, func() {
 		s.Kill()
@@ -312,7 +313,7 @@ func TestRunsSurviveKills(t *testing.T) {
 }
 
 func TestRunsSurviveKilledLeaders(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c := harness.StartCluster(t, 3, shortFlowLocks...)
 	q := newFlowQueue(t, "orders", c.Brokers...)
 	killLeader := func(partition int32) func() {
@@ -332,7 +333,7 @@ func TestRunsSurviveKilledLeaders(t *testing.T) {
 }
 
 func TestWorkflowQueue(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: shortFlowLocks})
 	t.Run("Kafka", func(t *testing.T) { newFlowQueue(t, "kafka", s).testKafka(s.Addr()) })
 	t.Run("refusals", func(t *testing.T) { newFlowQueue(t, "refusals", s).testRefusals(s.Addr()) })
@@ -465,7 +466,7 @@ func (q *flowQueue) testStall() {
 }
 
 func TestSweepRepairsAndForgetsRuns(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := newWorkstation(t)
 	launch, addr, err := harness.ServeLaunch("", append([]string{"--dev"}, shortFlowLocks...)...)
 	w.check(err)

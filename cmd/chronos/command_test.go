@@ -20,6 +20,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker/shell"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
@@ -45,19 +46,31 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// isSlowStop reports whether a stop has run into its timeout. The quick tests assert no speed.
-func isSlowStop(took time.Duration) bool { return !testenv.Short() && took > server.DrainTimeout }
+// isSlowStop reports whether a stop has run into its timeout. Only a measured test can tell.
+func isSlowStop(t *testing.T, took time.Duration) bool {
+	return took > testenv.Limit(t, server.DrainTimeout)
+}
 
-// commandTimeout limits every wait for a command. Only a hung command should reach it.
-const commandTimeout = 30 * time.Second
+// TestMeasuredStops requires that a server stops without waiting for its timeout, also after it had clients.
+func TestMeasuredStops(t *testing.T) {
+	seeds.Long(t)
+	t.Run("idle", serveAndStop)
+	t.Run("with records", runLogCommands)
+}
 
 // command prepares a chronos process that runs in its own empty directory and inherits no CHRONOS_
 // variables.
 func command(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, os.Args[0], args...)
+	cmd.Cancel = func() error {
+		if t.Context().Err() != nil { // The test has ended, and not hung.
+			return cmd.Process.Kill()
+		}
+		return quit(cmd)
+	}
 	cmd.Dir = t.TempDir()
 	cmd.Env = []string{asCommand + "=yes", "HOME=" + cmd.Dir, "PATH=" + os.Getenv("PATH")}
 	if name := os.Getenv("CHRONOS_MUTANT"); name != "" { // See package mutants.
@@ -65,6 +78,9 @@ func command(t *testing.T, args ...string) *exec.Cmd {
 	}
 	return cmd
 }
+
+// quit ends a command, which prints its goroutines to its standard error.
+func quit(cmd *exec.Cmd) error { return cmd.Process.Signal(syscall.SIGQUIT) }
 
 // run runs cmd to completion and returns its exit code and output.
 func run(t *testing.T, cmd *exec.Cmd) (code int, stdout, stderr string) {
@@ -189,20 +205,37 @@ func spawnCommand(t *testing.T, cmd *exec.Cmd) *serverProcess {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd.Cancel = nil // A server lasts as long as its test, which may take longer than commandTimeout.
+	cmd.Cancel = nil // A server lasts as long as its test, which may have many waits.
 	if err := r.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	context.AfterFunc(t.Context(), r.kill)
+	began := time.Now()
+	// The wait that has reached its bound may be older than the server.
+	hasHung := func() bool { return t.Failed() && time.Since(began) > testenv.Patience/2 }
+	context.AfterFunc(t.Context(), func() {
+		if hasHung() {
+			r.quit()
+		} else {
+			r.kill()
+		}
+	})
+	t.Cleanup(func() {
+		if hasHung() {
+			_ = cmd.Wait() // The test may have waited already.
+			t.Logf("server %s, run 1 of 1:\n%s", r.kafka, &r.stderr)
+		}
+	})
 	r.stdout = bufio.NewReader(stdout)
 	return r
 }
 
 func (r *serverProcess) kill() { _ = r.cmd.Process.Kill() } // It may already have exited.
 
+func (r *serverProcess) quit() { _ = quit(r.cmd) } // It may already have exited.
+
 func (r *serverProcess) awaitBanner(t *testing.T) {
 	t.Helper()
-	defer time.AfterFunc(commandTimeout, r.kill).Stop()
+	defer time.AfterFunc(testenv.Patience, r.quit).Stop()
 	var text strings.Builder
 	for {
 		line, err := r.stdout.ReadString('\n')
@@ -226,7 +259,7 @@ func (r *serverProcess) awaitBanner(t *testing.T) {
 // stop sends a signal and returns the exit code and the time that the server took to exit.
 func (r *serverProcess) stop(t *testing.T, signal os.Signal) (code int, took time.Duration) {
 	t.Helper()
-	defer time.AfterFunc(commandTimeout, r.kill).Stop()
+	defer time.AfterFunc(testenv.Patience, r.quit).Stop()
 	began := time.Now()
 	if err := r.cmd.Process.Signal(signal); err != nil {
 		t.Fatal(err)
@@ -238,7 +271,7 @@ func (r *serverProcess) stop(t *testing.T, signal os.Signal) (code int, took tim
 
 func get(t *testing.T, url string) (code int, body string) {
 	t.Helper()
-	client := http.Client{Timeout: commandTimeout}
+	client := http.Client{Timeout: testenv.Patience}
 	response, err := client.Get(url)
 	if err != nil {
 		t.Fatal(err)
@@ -252,6 +285,11 @@ func get(t *testing.T, url string) (code int, body string) {
 }
 
 func TestServeRespondsAndStops(t *testing.T) {
+	t.Parallel()
+	serveAndStop(t)
+}
+
+func serveAndStop(t *testing.T) {
 	dir := t.TempDir() + "/made/by/serve"
 	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} { // Both runs use the same data directory.
 		r := start(t, dir)
@@ -274,7 +312,7 @@ func TestServeRespondsAndStops(t *testing.T) {
 		if code != 200 || body != `{"pending":0,"partitions":[]}`+"\n" {
 			t.Errorf("/v1/schedules/count: %d %s", code, body)
 		}
-		if code, took := r.stop(t, signal); code != 0 || isSlowStop(took) {
+		if code, took := r.stop(t, signal); code != 0 || isSlowStop(t, took) {
 			t.Errorf("%v: exit %d after %v\n%s", signal, code, took, r.stderr.String())
 		}
 		if !strings.Contains(r.stderr.String(), `"msg":"stopped"`) {

@@ -138,8 +138,9 @@ func TestReceiptUsesTheServersClock(t *testing.T) {
 		}
 		return out.DueMs
 	}
+	began := time.Now()
 	receipt := dueOf("put -t orders --value x --in 2h -o json --bootstrap " + r.kafka)
-	if stored := dueOf("list -o json"); stored < receipt || stored > receipt+commandTimeout.Milliseconds() {
+	if stored := dueOf("list -o json"); stored < receipt || stored > receipt+time.Since(began).Milliseconds() {
 		t.Errorf("the receipt says %d, but the record is due at %d", receipt, stored)
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"context"
 	"io"
 	"testing"
-	"time"
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -18,7 +18,7 @@ func TestConsumeReadsAddedPartitions(t *testing.T) {
 	if err := produceText(s, "old\n", "orders"); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	printed, out := io.Pipe()
 	defer printed.Close()

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -32,7 +33,7 @@ func (c *hastyClock) Now() time.Time {
 
 // export runs chronos consume on the topic orders, and returns the values without separators.
 func export(t *testing.T, addr string, flags ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	cmd, out := commands.NewConsume(&hastyClock{Clock: clock.Real()}), new(strings.Builder)
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true

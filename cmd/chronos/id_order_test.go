@@ -278,8 +278,8 @@ func (b *innerBroker) awaitServing() {
 	case <-b.serving.printed:
 	case <-b.exited:
 		b.t.Fatalf("broker %d does not start: %v", b.config.NodeID, b.err)
-	case <-time.After(commandTimeout):
-		b.t.Fatalf("broker %d does not serve after %v", b.config.NodeID, commandTimeout)
+	case <-time.After(testenv.Patience):
+		b.t.Fatalf("broker %d does not serve after %v", b.config.NodeID, testenv.Patience)
 	}
 }
 

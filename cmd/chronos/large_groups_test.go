@@ -66,7 +66,7 @@ func connectLargeGroups(t *testing.T, addrs []string) *largeGroups {
 		t.Fatal(err)
 	}
 	t.Cleanup(client.Close)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	return &largeGroups{t: t, ctx: ctx, client: client}
 }

@@ -95,6 +95,11 @@ func contents(t *testing.T, dir string) map[string]string {
 }
 
 func TestLogCommands(t *testing.T) {
+	t.Parallel()
+	runLogCommands(t)
+}
+
+func runLogCommands(t *testing.T) {
 	dir, r := startWithRecords(t)
 	partitions, err := filepath.Glob(filepath.Join(dir, "topics", "*-0"))
 	if err != nil || len(partitions) != 1 {
@@ -105,7 +110,7 @@ func TestLogCommands(t *testing.T) {
 	if code != 0 || !strings.Contains(stdout, "damage=0") || !strings.Contains(stderr, "note: process") {
 		t.Errorf("verify while a server runs: exit %d\n%s%s", code, stdout, stderr)
 	}
-	if code, took := r.stop(t, syscall.SIGTERM); code != 0 || isSlowStop(took) {
+	if code, took := r.stop(t, syscall.SIGTERM); code != 0 || isSlowStop(t, took) {
 		t.Fatalf("exit %d", code)
 	}
 	before := contents(t, dir)

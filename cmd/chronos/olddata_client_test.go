@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -56,7 +57,7 @@ func (c *dataClient) connect(opts ...kgo.Opt) *kgo.Client {
 // timeoutCtx returns a context for one request or wait. Only a hung server should reach its
 // deadline.
 func (c *dataClient) timeoutCtx() context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), commandTimeout)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testenv.Patience)
 	c.t.Cleanup(cancel)
 	return ctx
 }

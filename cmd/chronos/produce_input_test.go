@@ -160,11 +160,12 @@ func TestJSONCopyOfDeliveredRecord(t *testing.T) {
 // TestProduceReceiptUsesTheServersClock runs produce with a clock that stands at a fixed date.
 func TestProduceReceiptUsesTheServersClock(t *testing.T) {
 	c := recordCommands{t, start(t, t.TempDir()).kafka}
-	earliest := time.Now().Add(90 * time.Minute).Truncate(time.Millisecond)
+	began := time.Now()
+	earliest := began.Add(90 * time.Minute).Truncate(time.Millisecond)
 	stdout, stderr := c.produce("a\nb\n", "orders", "--in=90m")
 	text := strings.TrimSuffix(strings.TrimPrefix(stderr, "scheduled: 2 records, due "), " (in 1h30m)\n")
 	due, err := time.Parse(time.RFC3339, text)
-	if stdout != "sent: 2 records\n" || err != nil || due.Sub(earliest).Abs() > commandTimeout {
+	if stdout != "sent: 2 records\n" || err != nil || due.Sub(earliest).Abs() > time.Since(began)+time.Second {
 		t.Errorf("produce prints %q and %q, want a due time near %v", stdout, stderr, earliest)
 	}
 	if _, stderr := c.produce("a\n", "orders"); stderr != "" {

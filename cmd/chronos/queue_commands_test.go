@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // call sends a request to the HTTP API, and returns the status and the body.
@@ -51,7 +52,7 @@ func (s queueSession) record(lines ...string) {
 
 func (s queueSession) await(line, want string) {
 	s.T.Helper()
-	poll, end := time.Tick(20*time.Millisecond), time.Now().Add(commandTimeout)
+	poll, end := time.Tick(20*time.Millisecond), time.Now().Add(testenv.Patience)
 	for got := s.call(line); !strings.Contains(got, want); got = s.call(line) {
 		if (<-poll).After(end) {
 			s.T.Fatalf("%s: want %s in %s", line, want, got)

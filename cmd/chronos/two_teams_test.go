@@ -47,7 +47,7 @@ func TestAnAutomaticDeadLetterTopicLeaksNoJob(t *testing.T) {
 	for group, want := range map[string]string{"shipping.shared": `"value":null`, "billing.own": `"value":"hello"`} {
 		s.expect("admin", "share config "+group+" --config share.auto.offset.reset=earliest", "")
 		s.expect("billing", "share work "+group+" billing.events -n 5 -- false", "")
-		for end := time.Now().Add(commandTimeout); time.Now().Before(end); {
+		for end := time.Now().Add(testenv.Patience); time.Now().Before(end); {
 			var described struct {
 				Topic string `json:"dead_letter_topic"`
 			}

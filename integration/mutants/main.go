@@ -16,11 +16,13 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // testMax is the timeout of one test, far above its normal duration. A mutant that hangs the test
 // does not count as detected.
-const testMax = 3 * time.Minute
+const testMax = 2 * testenv.Patience
 
 // triesMax is the number of runs that a test gets to detect a fault. Some faults depend on
 // goroutine scheduling, which the seed does not control, so about one run in ten misses them.

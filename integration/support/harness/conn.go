@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Bounds of one raw connection.
 const (
-	connTimeout      = 30 * time.Second
 	responseBytesMax = 256 << 20
 	apiVersionsKey   = 18
 )
@@ -30,7 +31,7 @@ type Conn struct {
 }
 
 // Dial connects to a server.
-func Dial(addr string) (*Conn, error) { return DialTimeout(addr, connTimeout) }
+func Dial(addr string) (*Conn, error) { return DialTimeout(addr, testenv.Patience) }
 
 // DialTimeout is like Dial, with a custom timeout for the dial and for each read and write.
 func DialTimeout(addr string, timeout time.Duration) (*Conn, error) {
@@ -49,7 +50,7 @@ func NewConn(c net.Conn) *Conn {
 		net:     c,
 		in:      bufio.NewReaderSize(c, 64<<10),
 		format:  kmsg.NewRequestFormatter(kmsg.FormatterClientID("harness")),
-		timeout: connTimeout,
+		timeout: testenv.Patience,
 	}
 }
 

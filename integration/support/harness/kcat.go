@@ -6,11 +6,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
-)
 
-// kcatMax bounds one run of kcat.
-const kcatMax = 60 * time.Second
+	"github.com/chronosdb/chronosdb/log/base/testenv"
+)
 
 // KcatResult is the output of one run of kcat.
 type KcatResult struct {
@@ -25,7 +23,7 @@ func Kcat(tb testing.TB, addr, stdin string, args ...string) KcatResult {
 	if err != nil {
 		Missing(tb, "kcat is not installed (Debian: apt-get install kcat): %v", err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), kcatMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, append([]string{"-b", addr}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)

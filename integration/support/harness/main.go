@@ -15,8 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-// parallelTests is the default number of concurrent tests. It may exceed the CPU count because most
-// tests wait for a due time or a rebalance.
+// parallelTests is the default number of concurrent tests in one process. It may exceed the CPU
+// count because most tests wait. See Parallel for the limit of the whole machine.
 const parallelTests = 8
 
 // QuickTests names the only tests of a package that a short run has, unless -run selects others.

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // ErrNoMetric means that a scrape lacks the requested metric.
@@ -19,7 +21,7 @@ func Scrape(addr string) (Metrics, error) { return Launch{HTTPAddr: addr}.Scrape
 
 // Scrape reads /metrics of the launched server.
 func (l Launch) Scrape() (Metrics, error) {
-	client := l.client(scrapeTimeout)
+	client := l.client(testenv.Patience)
 	defer client.CloseIdleConnections()
 	code, body, err := get(client, "http://"+l.HTTPAddr+"/metrics")
 	if err != nil {

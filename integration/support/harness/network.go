@@ -17,7 +17,7 @@ const (
 	// through it are dropped silently.
 	testHost, blackholeHost = 254, 253
 	blackholeTable          = "7"
-	subnetTries             = 100
+	subnets, subnetTries    = 512, 100
 )
 
 // Network puts each broker in its own network namespace, and connects the brokers and the test with
@@ -63,7 +63,8 @@ func NewNetwork(tb testing.TB, size int) *Network {
 	return n
 }
 
-// freeSubnet returns a /24 in the benchmarking range (RFC 2544) that this machine does not use.
+// freeSubnet returns a /24 in the benchmarking range (RFC 2544) that this machine does not use. It
+// reserves the subnet until the test ends, with a UDP port above those of FreeAddr.
 func freeSubnet(tb testing.TB) string {
 	tb.Helper()
 	own, err := net.InterfaceAddrs()
@@ -71,11 +72,17 @@ func freeSubnet(tb testing.TB) string {
 		tb.Fatal(err)
 	}
 	for range subnetTries {
-		subnet := fmt.Sprintf("198.%d.%d", 18+rand.IntN(2), rand.IntN(256))
-		if !slices.ContainsFunc(own, func(a net.Addr) bool {
+		n := rand.IntN(subnets)
+		subnet := fmt.Sprintf("198.%d.%d", 18+n/256, n%256)
+		if slices.ContainsFunc(own, func(a net.Addr) bool {
 			in, ok := a.(*net.IPNet)
 			return ok && in.Contains(net.ParseIP(subnet+".1"))
 		}) {
+			continue
+		}
+		// Another test may have chosen the subnet without having added its address yet.
+		if hold, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", portMax+n)); err == nil {
+			tb.Cleanup(func() { _ = hold.Close() })
 			return subnet
 		}
 	}

@@ -11,16 +11,14 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-// Timeouts for a server. They are generous because test machines are busy; only a broken server
-// should reach them.
+// A program that does not respond to one health probe gets another, on a new connection.
 const (
-	readyMax      = 30 * time.Second
-	stopMax       = 60 * time.Second
 	healthEvery   = 5 * time.Millisecond
 	healthTimeout = 2 * time.Second
-	scrapeTimeout = 20 * time.Second // allows for a server under full load
 )
 
 // ErrExited means that a server exited unexpectedly.
@@ -86,9 +84,9 @@ func (l Launch) Spawn() (*Process, error) {
 
 // AwaitReady waits until the health probe succeeds. On an error the program is killed.
 func (p *Process) AwaitReady() error {
-	if err := p.awaitHealth(p.started.Add(readyMax)); err != nil {
-		p.Kill()
-		return fmt.Errorf("%s %s: %w\n%s", p.launch.Binary, strings.Join(p.launch.Args, " "), err, p.logs)
+	if err := p.awaitHealth(p.started.Add(testenv.Patience)); err != nil {
+		return fmt.Errorf("%s %s: %w\n%s%s",
+			p.launch.Binary, strings.Join(p.launch.Args, " "), err, p.logs, p.Quit())
 	}
 	p.ready = time.Since(p.started)
 	return nil
@@ -120,7 +118,7 @@ func (p *Process) Freeze() error {
 	if err := p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("send SIGSTOP: %w", err)
 	}
-	return Eventually(time.Minute, func() error { return checkStopped(p.Pid()) })
+	return Eventually(testenv.Patience, func() error { return checkStopped(p.Pid()) })
 }
 
 // Stop sends SIGTERM and waits for the program to exit with its StopCode.
@@ -136,9 +134,8 @@ func (p *Process) Stop() error {
 	}
 	select {
 	case <-p.exited:
-	case <-time.After(stopMax):
-		p.Kill()
-		return fmt.Errorf("still running %s after SIGTERM\n%s", stopMax, p.logs)
+	case <-time.After(testenv.Patience):
+		return fmt.Errorf("still running %s after SIGTERM\n%s%s", testenv.Patience, p.logs, p.Quit())
 	}
 	if code := p.cmd.ProcessState.ExitCode(); code != p.launch.StopCode {
 		return fmt.Errorf("exit after SIGTERM: %s, want code %d\n%s", p.cmd.ProcessState,
@@ -162,7 +159,7 @@ func (p *Process) awaitHealth(deadline time.Time) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("not ready after %s: %w", readyMax, last)
+	return fmt.Errorf("not ready after %s: %w", testenv.Patience, last)
 }
 
 func (p *Process) probeHealth(client *http.Client) error {

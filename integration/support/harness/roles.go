@@ -8,13 +8,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Settings for querying brokers about leaders and coordinators.
 const (
 	queryTimeout    = 2 * time.Second
 	retryInterval   = 50 * time.Millisecond
-	agreeMax        = 30 * time.Second
 	metadataVersion = 12
 )
 
@@ -92,7 +93,7 @@ func (c *Cluster) Coordinator(kind CoordinatorKind, key string) int32 {
 // awaitMajority waits until a majority of the brokers name the same running node, and returns it.
 func (c *Cluster) awaitMajority(what string, query func(addr string) (int32, error)) (node int32) {
 	c.tb.Helper()
-	err := Eventually(agreeMax, func() (failed error) {
+	err := Eventually(testenv.Patience, func() (failed error) {
 		votes := map[int32]int{}
 		for _, s := range c.running() {
 			named, err := query(s.addr)
@@ -132,7 +133,7 @@ func (c *Cluster) AwaitPreferred() {
 
 func (c *Cluster) awaitInSync(leaderOK func(*kmsg.MetadataResponseTopicPartition) bool) {
 	c.tb.Helper()
-	err := Eventually(agreeMax, func() error {
+	err := Eventually(testenv.Patience, func() error {
 		for _, s := range c.members() {
 			s.mustBeUp()
 			if err := allInSync(s.addr, leaderOK); err != nil {
@@ -142,7 +143,7 @@ func (c *Cluster) awaitInSync(leaderOK func(*kmsg.MetadataResponseTopicPartition
 		return nil
 	})
 	if err != nil {
-		c.tb.Fatalf("not in sync after %s: %v", agreeMax, err)
+		c.tb.Fatalf("not in sync after %s: %v", testenv.Patience, err)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // logTail is the number of bytes of server output that a failed test prints for each run.
@@ -35,10 +37,11 @@ type Server struct {
 	previous  []string // logs of the runs before this one
 	isPaused  bool
 	listeners map[string]string // addresses by name; see ListenerAddr
+	prepared  time.Time
 }
 
 // Start starts a server and stops it when the test ends. A failing test prints the end of the
-// server's logs.
+// server's logs, and one that has hung also its goroutines.
 func Start(tb testing.TB, o Options) *Server {
 	tb.Helper()
 	s := Prepare(tb, o)
@@ -65,7 +68,7 @@ func Prepare(tb testing.TB, o Options) *Server {
 		launch.Args = append([]string{"-c", shell, launch.Binary}, launch.Args...)
 		launch.Binary = "/bin/sh"
 	}
-	s := &Server{tb: tb, launch: launch, addr: addr, dataDir: o.DataDir}
+	s := &Server{tb: tb, launch: launch, addr: addr, dataDir: o.DataDir, prepared: time.Now()}
 	tb.Cleanup(s.cleanup)
 	return s
 }
@@ -270,7 +273,7 @@ func (s *Server) Metrics() Metrics {
 // Health requests /health once and returns the status code and body.
 func (s *Server) Health() (int, string) {
 	s.tb.Helper()
-	client := s.launch.client(healthTimeout)
+	client := s.launch.client(testenv.Patience)
 	defer client.CloseIdleConnections()
 	code, body, err := get(client, "http://"+s.launch.HTTPAddr+"/health")
 	if err != nil {
@@ -309,7 +312,11 @@ func (s *Server) down() {
 
 func (s *Server) cleanup() {
 	defer processes.Delete(s.addr)
+	var goroutines string
 	if s.process != nil {
+		if HasHung(s.tb, s.prepared) {
+			goroutines = s.process.Quit()
+		}
 		s.process.Kill()
 		s.down()
 	}
@@ -319,6 +326,9 @@ func (s *Server) cleanup() {
 	for i, text := range s.previous {
 		if over := len(text) - logTail; over > 0 {
 			text = "…" + text[over:]
+		}
+		if i == len(s.previous)-1 {
+			text += goroutines
 		}
 		s.tb.Logf("server %s, run %d of %d:\n%s", s.addr, i+1, len(s.previous), text)
 	}

@@ -14,10 +14,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-// straceAttachMax limits the wait for strace to attach to all threads of a process.
-const straceAttachMax = 20 * time.Second
+	"github.com/chronosdb/chronosdb/log/base/testenv"
+)
 
 // Injection is an strace process that injects faults into another process's system calls.
 type Injection struct {
@@ -69,8 +68,8 @@ func Inject(tb testing.TB, pid int, path, expression string) *Injection {
 		if !strings.Contains(line, " attached") {
 			Missing(tb, "strace cannot attach to a process: %s", line)
 		}
-	case <-time.After(straceAttachMax):
-		tb.Fatalf("strace is not attached after %s", straceAttachMax)
+	case <-time.After(testenv.Patience):
+		tb.Fatalf("strace is not attached after %s", testenv.Patience)
 	}
 	return in
 }

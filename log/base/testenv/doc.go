@@ -3,4 +3,7 @@
 // A plain go test runs the quick tests, as if it had -short. A run has the long tests and the full
 // counts if it passes -short=false, selects tests with -run, or sets a flag of the package's tests.
 // [Slow] marks the tests in between, which CI adds to every short run.
+//
+// Only a test whose name begins with TestMeasured may need a quiet machine. All others wait for
+// events, for up to [Patience].
 package testenv
