@@ -4,7 +4,7 @@ import itertools
 from collections.abc import Iterator
 
 import pytest
-from support import Proxy
+from support import WAIT, Proxy
 
 from chronosdb import Queue
 from chronosdb.testing import Server
@@ -24,6 +24,19 @@ def queue(server: Server) -> Queue:
     queue = server.client.queue(f"queue-{next(_numbers)}")
     queue.declare(partitions=1, backoff="1h")
     return queue
+
+
+@pytest.fixture
+def frequent_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Spares a test the short lock that a busy machine could let expire."""
+    monkeypatch.setattr("chronosdb._locks._RENEWAL_MAX", 0.2)
+
+
+@pytest.fixture
+def patient_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Is for a worker whose polls and handlers all end when they are told to."""
+    for name in "_HANG_UP", "_UNWIND", "_LAST_REPORTS":
+        monkeypatch.setattr(f"chronosdb._worker.{name}", WAIT)
 
 
 @pytest.fixture

@@ -447,9 +447,9 @@ def test_a_job_that_is_not_json_fails_alone_in_a_batch(queue: Queue) -> None:
 
 
 def test_a_batch_gives_up_as_a_whole(proxy: Proxy) -> None:
-    proxy.intercept = lambda *_: (429, b"")
+    proxy.intercept, proxy.retry_after = lambda *_: (429, b""), round(WAIT)
     with pytest.raises(BatchError) as raised:
-        Client(proxy.url, timeout=1).queue("q").add_many(map(NewJob, range(2500)))
+        Client(proxy.url, timeout=WAIT).queue("q").add_many(map(NewJob, range(2500)))
     assert [type(result) for result in raised.value.results] == [UnavailableError] * 2500
     assert len(proxy.requests) == 1
 
@@ -457,7 +457,7 @@ def test_a_batch_gives_up_as_a_whole(proxy: Proxy) -> None:
 def test_a_client_survives_a_fork_and_needs_no_close(queue: Queue, server: Server) -> None:
     program = f"""
 import ctypes, os, sys, threading, chronosdb
-queue = chronosdb.Client({server.url!r}, timeout=5).queue({queue.name!r})
+queue = chronosdb.Client({server.url!r}).queue({queue.name!r})
 queue.add("before")
 assert threading.active_count() == 1
 if ctypes.PyDLL(None).fork() == 0:  # without Python's hooks

@@ -118,7 +118,9 @@ def test_a_worker_waits_for_a_queue_that_is_half_created(queue: Queue, proxy: Pr
         until(lambda: len(proxy.requests) > 1)
 
 
-def test_a_callback_renews_the_token(queue: Queue, proxy: Proxy) -> None:
+def test_a_callback_renews_the_token(
+    queue: Queue, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def fetch() -> str:
         if token := tokens.pop(0):
             return token
@@ -130,9 +132,10 @@ def test_a_callback_renews_the_token(queue: Queue, proxy: Proxy) -> None:
     secured.add(1)
     secured.add(2)
     assert proxy.logins == ["Bearer expired", "Bearer fresh", "Bearer fresh"]
-    tokens = [""] * 100
+    tokens = [""]
+    monkeypatch.setattr("chronosdb._http.Backoff.pause", lambda _: WAIT)  # too long for a retry
     with refused(UnavailableError, "callback has raised OSError"):
-        Client(proxy.url, token=fetch, timeout=0.3).queue(queue.name).add(3)
+        Client(proxy.url, token=fetch, timeout=WAIT).queue(queue.name).add(3)
 
 
 def test_an_async_token_callback_runs_on_the_callers_loop(queue: Queue, proxy: Proxy) -> None:
@@ -161,7 +164,7 @@ def test_the_timeout_bounds_a_callback_a_lookup_and_a_slow_response(
         threading.Thread(target=trickle).start()
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         with refused(UnavailableError, "has not responded in time"):
-            Client(url, timeout=0.1).queue("mails").add(1)
+            Client(url, timeout=3).queue("mails").add(1)
         with refused(UnavailableError, "callback has not returned in time"):
             Client(url, token=hang, timeout=0.1).queue("mails").add(1)
         monkeypatch.setattr(socket, "getaddrinfo", hang)

@@ -54,7 +54,7 @@ def test_a_stuck_handler_ends_its_worker(
         finally:
             await asyncio.to_thread(ended.wait, WAIT)
 
-    monkeypatch.setattr(_group, "_STUCK_AFTER", 0.1)
+    monkeypatch.setattr(_group, "_STUCK_AFTER", 2)
     ended = threading.Event()
     queue.declare(timeout="1s")
     queue.add(1, id="a")

@@ -18,6 +18,7 @@ def sibling(server: Server, queue: Queue, group: str | None = None) -> Queue:
     return other
 
 
+@pytest.mark.usefixtures("patient_shutdown")
 def test_each_group_has_its_own_slots(server: Server, queue: Queue) -> None:
     def export(job: Job) -> None:
         exports.append(job)

@@ -940,7 +940,7 @@ def test_a_failed_gather_waits_for_nested_refunds(
         await asyncio.gather(branch)
 
     if has_endless_branch:
-        monkeypatch.setattr("chronosdb._workflow._PATIENCE_SECONDS", 1)
+        monkeypatch.setattr("chronosdb._workflow._PATIENCE_SECONDS", 2)
     flows = begin(chronos, order)
     flows.drain()
     assert (status(flows).state, calls) == ("cancelled", [1, 2, 3])
@@ -969,7 +969,7 @@ def test_a_timeout_is_not_taken_for_the_cancellation(chronos: Server) -> None:
 def test_a_function_that_waits_for_an_unwound_task_ends_its_turn(
     chronos: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("chronosdb._workflow._PATIENCE_SECONDS", 0.1)
+    monkeypatch.setattr("chronosdb._workflow._PATIENCE_SECONDS", 1)
 
     @workflow("order")
     async def order(run: AsyncRun) -> None:

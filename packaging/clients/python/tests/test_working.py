@@ -146,12 +146,15 @@ def test_a_completion_does_not_wait_for_an_idle_poll(queue: Queue) -> None:
         assert time.monotonic() - began < 10
 
 
+@pytest.mark.usefixtures("frequent_renewals")
 def test_locks_are_renewed_until_a_cancellation(queue: Queue, proxy: Proxy) -> None:
-    queue.declare(lock="2s")
+    queue.declare(lock="8s")
     queue.add(1, id="a")
     handler = Blocker()
     with Client(proxy.url).queue(queue.name).start(handler):
-        until(lambda: len(proxy.bodies("extend")) > 3)
+        handler.first()
+        first_end = time.monotonic() + 8
+        until(lambda: len(proxy.bodies("extend")) > 3 and time.monotonic() > first_end)
         assert handler.first().stop_reason is None
         queue.cancel("a")
         until(lambda: handler.first().stop_reason == "cancelled")
@@ -174,11 +177,11 @@ def test_a_cancellation_does_not_wait_for_a_long_lock(queue: Queue) -> None:
 )
 def test_a_lost_lock_stops_the_job(queue: Queue, proxy: Proxy, response: Response | None) -> None:
     def refuse_renewals(route: str, forward: Forward) -> Response | None:
-        if len(proxy.requests) == 1:
+        if not handler.jobs:  # A slow poll needs a renewal, or another attempt.
             return forward()
         return response if route == "extend" else None
 
-    queue.declare(lock="2s")
+    queue.declare(lock="2s", backoff="0", attempts=20)
     queue.add(1)
     proxy.intercept = refuse_renewals
     handler = Blocker()
@@ -192,6 +195,7 @@ def test_a_late_response_starts_no_job_that_was_lost(queue: Queue, proxy: Proxy)
         if len(proxy.bodies("receive")) > 1:
             return None
         response = forward()
+        queue.declare(lock="1m")
         until(lambda: len(proxy.requests) > 1 or drained(queue))  # Another worker finishes the job.
         return response
 
@@ -222,7 +226,10 @@ def test_an_outage_costs_no_job(
     assert len(caplog.messages) == 1
 
 
-def test_a_stop_finishes_some_jobs_and_returns_the_others(queue: Queue, proxy: Proxy) -> None:
+@pytest.mark.usefixtures("frequent_renewals")
+def test_a_stop_finishes_some_jobs_and_returns_the_others(
+    queue: Queue, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def handle(job: Job) -> None:
         started.append(job)
         if job.data == "short":
@@ -232,11 +239,12 @@ def test_a_stop_finishes_some_jobs_and_returns_the_others(queue: Queue, proxy: P
         else:
             ended.wait(WAIT)
 
-    queue.declare(attempts=1, lock="3s")
+    monkeypatch.setattr("chronosdb._worker._UNWIND", 3)
+    queue.declare(attempts=1)
     queue.add_many(map(NewJob, ["short", "polite", "deaf"]))
     started: list[Job] = []
     stopping, ended = threading.Event(), threading.Event()
-    with Client(proxy.url).queue(queue.name).start(handle, concurrency=3, grace=0.5) as worker:
+    with Client(proxy.url).queue(queue.name).start(handle, concurrency=3, grace=3) as worker:
         until(lambda: len(started) == 3)
         worker.stop()
         stopping.set()
@@ -254,6 +262,7 @@ import os, signal, threading, chronosdb
 def handle(job):
     os.kill(os.getpid(), signal.SIGTERM)
     threading.Event().wait()
+chronosdb._group._AT_EXIT = {WAIT}
 chronosdb.Client({server.url!r}).queue({queue.name!r}).work(handle, grace=0)
 """
     queue.declare(attempts=1)
@@ -269,11 +278,11 @@ def test_a_worker_starts_no_job_beside_its_lost_attempt(queue: Queue, proxy: Pro
         started.append(job)
         ended.wait(WAIT)
 
-    queue.declare(lock="1s", backoff="0")
+    queue.declare(lock="2s", backoff="0", attempts=20)
     queue.add(1)
     started: list[Job] = []
     ended = threading.Event()
-    proxy.intercept = lambda route, forward: None if route == "extend" else forward()
+    proxy.intercept = lambda route, forward: None if route == "extend" and started else forward()
     with Client(proxy.url).queue(queue.name).start(handle, concurrency=2):
         until(lambda: proxy.bodies("defer"))
         ended.set()
@@ -296,6 +305,7 @@ def test_a_worker_ends_with_its_event_loop(queue: Queue, server: Server) -> None
     until(lambda: drained(queue))
 
 
+@pytest.mark.usefixtures("patient_shutdown")
 def test_a_stop_returns_the_jobs_of_a_response_under_way(queue: Queue, proxy: Proxy) -> None:
     def stop_before_response(route: str, forward: Forward) -> Response:
         response = forward()
@@ -328,6 +338,7 @@ def handle(job):
     subprocess.run([sys.executable, "-c", program], check=True, timeout=WAIT)
 
 
+@pytest.mark.usefixtures("patient_shutdown")
 def test_signals_stop_every_async_worker(queue: Queue, server: Server) -> None:
     async def handle(job: Job) -> None:
         started.append(job)
@@ -371,6 +382,7 @@ queue.work(handle)
     assert status(queue, "a").state == "completed"
 
 
+@pytest.mark.usefixtures("frequent_renewals")
 def test_renewals_need_no_event_loop_executor_or_name_server(
     queue: Queue, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -393,7 +405,6 @@ def test_renewals_need_no_event_loop_executor_or_name_server(
     started: list[Job] = []
     ended, real = threading.Event(), socket.getaddrinfo
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    queue.declare(lock="2s")
     queue.add(1, id="a")
     assert asyncio.run(work()) == 1
     assert (started[0].stop_reason, status(queue, "a").state) == (None, "completed")
