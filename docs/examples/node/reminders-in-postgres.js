@@ -1,6 +1,7 @@
 /**
  * The reminder is cancelled only if the payment is committed.
- * @param {import("chronosdb").Transaction} pg a client of node-postgres, which the caller rolls back after an error
+ * @param {import("chronosdb").Transaction & {query(sql: string): Promise<unknown>}} pg
+ *   a client of node-postgres, which the caller rolls back after an error
  * @param {import("chronosdb").Queue} reminders
  */
 export async function markPaid(pg, reminders) {

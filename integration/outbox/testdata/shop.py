@@ -32,7 +32,7 @@ def transaction() -> Iterator[Any]:
     else:
         engine = sqlalchemy.create_engine(url.replace("postgres:", "postgresql+psycopg:"))
         with Session(engine) as session, session.begin():
-            yield session.connection().connection
+            yield session
 
 
 queue = Client(server).queue(name)

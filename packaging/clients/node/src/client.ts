@@ -1,5 +1,3 @@
-import { URLSearchParams } from 'node:url';
-
 import type { Batcher } from './batcher.js';
 import { noteCancellation } from './chain.js';
 import { InvalidError, checkNames } from './errors.js';
@@ -23,6 +21,8 @@ import { type ClientOptions, Transport } from './transport.js';
 import { type Worker, type WorkerOptions, drain, work } from './worker.js';
 import type { Workflow } from './workflow.js';
 import { Workflows, requestsOf } from './workflows.js';
+
+const { URLSearchParams } = process.getBuiltinModule('node:url');
 
 export interface WorkOptions<T = unknown> extends HandleOptions, WorkerOptions<T> {}
 

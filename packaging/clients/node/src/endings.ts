@@ -1,6 +1,6 @@
 import { UnavailableError } from './errors.js';
 import { durationText } from './record.js';
-import { ATTEMPT_MS, type Transport } from './transport.js';
+import type { Transport } from './transport.js';
 import { now, setImmediate } from './waiting.js';
 
 const IDS_MAX = 100;
@@ -33,7 +33,7 @@ export class Endings<R extends { id: string }> {
   async #poll(waits: Wait<R>[]): Promise<void> {
     const waitMs = Math.max(Math.min(...waits.map(({ endsAt }) => endsAt)) - now(), 0);
     const body = JSON.stringify({ ids: waits.map(({ id }) => id), wait: durationText(waitMs) });
-    const request = { path: this.path, body, limitMs: waitMs + ATTEMPT_MS, hasRuns: true };
+    const request = { path: this.path, body, waitMs, hasRuns: true };
     try {
       const { runs } = await this.transport.call<{ runs: R[] }>(request);
       const ended = new Map(runs.map((run) => [run.id, run]));

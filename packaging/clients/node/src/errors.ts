@@ -63,10 +63,11 @@ export class StuckError extends ChronosError {
 }
 
 const PROBLEM_PREFIX = 'urn:chronosdb:problem:';
-const UNCONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN)$/;
+const UNCONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|ERR_PROXY_TUNNEL)$/;
 const URL_ADVICE =
   "give the URL of the server's --http-addr (port 8080 by default), not of its Kafka port, " +
   'and check whether it needs http:// or https://';
+const PROXY_ADVICE = 'check http_proxy or https_proxy and its login, or add the host to no_proxy';
 /** The requests that name only one queue, so that nothing else can be missing. */
 const QUEUE_IN_PATH = /(?<=^queues\/)[^/]+(?=\/(records|receive|runs)$)|(?<=\?topic=)[^&]+/;
 
@@ -83,12 +84,13 @@ export function responseError(
   const details = { status, problem };
   // Another program's response is not quoted, because it may repeat the credentials.
   const text = problem?.detail ?? `${url} responds with status ${status}`;
-  if (status >= 500 || status === 408 || status === 429) {
+  if (isTransient(status)) {
     return new UnavailableError(text, { ...details, retryAfterMs: 1000 * Number(retryAfter) || 0 });
   }
   if (status === 401) {
     return new AuthError(`${text}; check the client's user and password, or its token`, details);
   }
+  if (status === 407) return new ConfigError(`the proxy of ${url} refuses the login`, details);
   if (status === 413) return new InvalidError(text, details);
   if (!problem || problem.type === `${PROBLEM_PREFIX}unknown-path`) {
     const prefix = /\/\/[^/]+(\/.+)/.exec(url)?.[1];
@@ -105,6 +107,15 @@ export function responseError(
     );
   }
   return new InvalidError(text, details);
+}
+
+function isTransient(status: number): boolean {
+  return status >= 500 || status === 408 || status === 429;
+}
+
+/** Only Node.js knows whether no_proxy has exempted the request. */
+export function mentionProxy(error: ChronosError): void {
+  error.message += `; the request may go through a proxy, so also ${PROXY_ADVICE}`;
 }
 
 export function kafkaPortError(url: string): ConfigError {
@@ -135,6 +146,11 @@ export function checkNames(options: object, known: string[], Kind: typeof Chrono
 /** Explains a request without a complete response. */
 export function connectionError(url: string, cause: NodeJS.ErrnoException): ChronosError {
   const code = cause.code ?? '';
+  const status = (cause as { statusCode?: number }).statusCode;
+  if (code === 'ERR_PROXY_TUNNEL' && status) {
+    const Kind = isTransient(status) ? UnavailableError : ConfigError;
+    return new Kind(`the proxy refuses a tunnel to ${url} with status ${status}`, { cause });
+  }
   if (/CERT|SIGNATURE|ISSUER/.test(code)) {
     const advice = "check the host name, and give the PEM text of the server's CA as the option ca";
     return new ConfigError(`TLS with ${url} has failed: ${cause.message}; ${advice}`, { cause });

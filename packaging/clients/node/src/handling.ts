@@ -1,9 +1,10 @@
 // Which handler gets a job, and what it means that a handler has run to its end.
-import { types } from 'node:util';
 
 import { InvalidError, checkNames } from './errors.js';
 import type { Handler, Job } from './job.js';
 import type { Transport } from './transport.js';
+
+const { types } = process.getBuiltinModule('node:util');
 
 export interface HandleOptions {
   /** How many jobs run at once, from 1 to 1,000. The default is 1. A group has its queues' sum. */

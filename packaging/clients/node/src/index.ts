@@ -1,4 +1,5 @@
 // The package is built once, as CommonJS, so that `import` and `require` get the same classes.
+// Its files take Node.js's modules from `process`, because an ES module's bundle has no `require`.
 export { Client, Queue } from './client.js';
 export type { QueueSettings, WorkOptions } from './client.js';
 export {

@@ -1,8 +1,8 @@
-import { inspect, types } from 'node:util';
-
 import type { Duration } from './record.js';
 import type { ReceivedRun, Retry } from './turn.js';
 import { describeRounding } from './value.js';
+
+const { inspect, types } = process.getBuiltinModule('node:util');
 
 /** One attempt of a job. */
 export interface Job<T = unknown> {

@@ -1,9 +1,12 @@
 // Recognizes Kafka's port, which hangs up on HTTP just as a proxy without a server does.
-import * as net from 'node:net';
-import * as tls from 'node:tls';
-import { URL } from 'node:url';
+import type { Socket } from 'node:net';
+import type { ConnectionOptions } from 'node:tls';
 
 import { clearTimeout, setTimeout } from './waiting.js';
+
+const net = process.getBuiltinModule('node:net');
+const tls = process.getBuiltinModule('node:tls');
+const { URL } = process.getBuiltinModule('node:url');
 
 const LIMIT_MS = 2000;
 const CORRELATION_ID = 'port';
@@ -11,16 +14,20 @@ const CORRELATION_ID = 'port';
 const REQUEST = Buffer.from(`\0\0\0\x0a\0\x12\0\0${CORRELATION_ID}\xff\xff`, 'latin1');
 
 /** Tries with and without TLS, because a URL with the wrong port may have either scheme. */
-export async function speaksKafka(text: string, secure: tls.ConnectionOptions): Promise<boolean> {
+export async function speaksKafka(
+  text: string,
+  secure: ConnectionOptions,
+  leftMs: number,
+): Promise<boolean> {
   const url = new URL(text);
   const host = url.hostname.replace(/^\[|\]$/g, '');
   const port = Number(url.port) || (url.protocol === 'https:' ? 443 : 80);
   const sockets = [net.connect({ host, port }), tls.connect({ ...secure, host, port })];
-  return (await Promise.all(sockets.map(ask))).includes(true);
+  return (await Promise.all(sockets.map((socket) => ask(socket, leftMs)))).includes(true);
 }
 
-function ask(socket: net.Socket): Promise<boolean> {
-  const timer = setTimeout(() => socket.destroy(), LIMIT_MS);
+function ask(socket: Socket, leftMs: number): Promise<boolean> {
+  const timer = setTimeout(() => socket.destroy(), Math.min(Math.max(leftMs, 0), LIMIT_MS));
   let head = '';
   socket.setEncoding('latin1').on('data', (chunk: string) => {
     head += chunk;

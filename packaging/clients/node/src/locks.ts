@@ -1,5 +1,6 @@
 import type { Attempt, Stop } from './job.js';
-import { ATTEMPT_MS, type Transport } from './transport.js';
+import { ATTEMPT_MS } from './patience.js';
+import type { Transport } from './transport.js';
 import { Latch, clearInterval, now as readClock, setInterval } from './waiting.js';
 
 /** The result for one receipt. */

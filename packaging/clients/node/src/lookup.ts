@@ -1,9 +1,11 @@
 // Looks up the brokers' names. A lookup needs a thread of Node.js's small pool, which handlers can
 // fill with lookups, files or hashes of their own. That must not delay the renewal of a lock.
-import * as dns from 'node:dns';
+import type { LookupOptions } from 'node:dns';
 import type { LookupFunction } from 'node:net';
 
 import { clearTimeout, setTimeout } from './waiting.js';
+
+const dns = process.getBuiltinModule('node:dns');
 
 type Answer = Parameters<Parameters<LookupFunction>[2]>;
 
@@ -15,7 +17,7 @@ export function patientLookup(): LookupFunction {
   const known = new Map<string, Answer>();
   const underWay = new Map<string, Promise<Answer>>();
 
-  async function ask(key: string, name: string, options: dns.LookupOptions): Promise<Answer> {
+  async function ask(key: string, name: string, options: LookupOptions): Promise<Answer> {
     const answer = await new Promise<Answer>((resolve) =>
       dns.lookup(name, options, (...results) => resolve(results)),
     );

@@ -5,6 +5,7 @@ import {
   isInDoubt,
   responseError,
 } from './errors.js';
+import type { Patience } from './patience.js';
 import type { Encoded } from './record.js';
 import type { Transport } from './transport.js';
 import { nextTurn, now, pause } from './waiting.js';
@@ -60,8 +61,8 @@ export class Producer {
   readonly #path: string;
   #waiting: Call[] = [];
   #isSending = false;
-  /** When the last request succeeded. */
-  #storedAt = 0;
+  /** When a server last stored or refused a request. */
+  #answeredAt = 0;
 
   constructor(transport: Transport, topic: string) {
     this.#transport = transport;
@@ -79,17 +80,22 @@ export class Producer {
     this.#isSending = true;
     let size = RECORDS_MAX;
     let failures = 0;
+    let patience = this.#transport.patience();
     // The turn lets the callers of the last request join the next one.
     for (await nextTurn(); this.#waiting.length > 0; await nextTurn()) {
-      const { error, failed } = await this.#post(this.#take(size));
+      const [beganAt, limitMs] = [now(), patience.shareMs(this.#deadlineOf(this.#waiting[0]!))];
+      const { error, failed } = await this.#post(this.#take(size), limitMs);
       failures = error instanceof UnavailableError ? failures + 1 : 0;
+      if (failures === 0) [this.#answeredAt, patience] = [now(), this.#transport.patience()];
       if (!error) {
-        this.#storedAt = now();
         size = Math.min(2 * size, RECORDS_MAX);
       } else if (error instanceof UnavailableError) {
         for (const call of failed) call.isInDoubt ||= isInDoubt(error);
         this.#waiting.unshift(...failed);
-        await this.#backOff(failures, error);
+        patience.noteFailure(beganAt);
+        const waitMs = this.#failLateCalls(failures, error, patience);
+        if (this.#waiting.length === 0) patience = this.#transport.patience();
+        else await this.#backOff(waitMs, error);
       } else if (error instanceof InvalidError && failed.length > 1) {
         // One invalid job fails its whole request. Halving finds it.
         this.#waiting.unshift(...failed);
@@ -99,6 +105,11 @@ export class Producer {
       }
     }
     this.#isSending = false;
+  }
+
+  /** The wait behind requests that a server has answered does not count. */
+  #deadlineOf(call: Call): number {
+    return Math.max(call.beganAt, this.#answeredAt) + this.#transport.timeoutMs;
   }
 
   /** Removes the calls of the next request. The server refuses a request that repeats an ID. */
@@ -117,7 +128,7 @@ export class Producer {
   }
 
   /** Resolves the calls whose records are stored, and returns the others. */
-  async #post(calls: Call[]): Promise<{ error?: ChronosError; failed: Call[] }> {
+  async #post(calls: Call[], limitMs: number): Promise<{ error?: ChronosError; failed: Call[] }> {
     const records = calls.map((call) => call.record.json).join();
     // The errors about a record that is sent alone have no index.
     const body = calls.length === 1 ? records : `{"records":[${records}]}`;
@@ -127,6 +138,7 @@ export class Producer {
       ({ receipts } = await this.#transport.attempt<{ receipts?: Receipt[] }>({
         path: this.#path,
         body,
+        limitMs,
       }));
       if (receipts?.length !== calls.length) {
         throw responseError('the URL', this.#path, 200, undefined);
@@ -144,15 +156,17 @@ export class Producer {
     return { error, failed };
   }
 
-  /** Fails the calls whose time ends before the next attempt, and waits for that. */
-  async #backOff(failures: number, error: UnavailableError): Promise<void> {
+  /** Fails the calls whose time is too short for the next attempt, and returns the pause. */
+  #failLateCalls(failures: number, error: UnavailableError, patience: Patience): number {
     const waitMs = this.#transport.backoffMs(failures, error);
-    const cutoff = now() + waitMs - this.#transport.timeoutMs;
-    // The wait behind requests that have succeeded does not count.
-    const hasTime = (call: Call) => Math.max(call.beganAt, this.#storedAt) > cutoff;
+    const cutoff = now() + waitMs + patience.leastMs();
+    const hasTime = (call: Call) => this.#deadlineOf(call) >= cutoff;
     for (const call of this.#waiting) if (!hasTime(call)) call.reject(error);
     this.#waiting = this.#waiting.filter(hasTime);
-    if (this.#waiting.length === 0) return;
+    return waitMs;
+  }
+
+  async #backOff(waitMs: number, error: UnavailableError): Promise<void> {
     this.#transport.warn(`${error.message}; trying again`);
     await pause(waitMs);
   }

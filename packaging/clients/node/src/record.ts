@@ -1,11 +1,12 @@
 // Translates arguments to the server's JSON. The server checks their values, but for the outbox.
-import { randomUUID } from 'node:crypto';
-import { inspect, types } from 'node:util';
 
 import { parentOf } from './chain.js';
 import { InvalidError, checkNames } from './errors.js';
 import type { Transaction } from './outbox.js';
 import { describeFlaw } from './value.js';
+
+const { randomUUID } = process.getBuiltinModule('node:crypto');
+const { inspect, types } = process.getBuiltinModule('node:util');
 
 /** A text with a unit, such as "90s" or "14d", or a number of milliseconds. */
 export type Duration = string | number;
@@ -99,13 +100,16 @@ export function durationText(duration: Duration): string {
 
 const UNITS_MS = { w: 604_800_000, d: 86_400_000, h: 3_600_000, m: 60_000, s: 1000, ms: 1 };
 
+/** Returns NaN for anything but the text of a plain duration. */
+function plainMs(text: unknown): number {
+  if (typeof text !== 'string' || !PLAIN_DURATION.test(text)) return NaN;
+  const terms = [...text.matchAll(/([\d.]+)(ms|\w)/g)];
+  return terms.reduce((sum, [, n, unit]) => sum + Number(n) * UNITS_MS[unit as 'ms'], 0);
+}
+
 /** A wait that is computed from a point in time may have become negative, which counts as 0. */
 export function durationMs(name: string, duration: Duration): number {
-  let ms = typeof duration === 'number' ? duration : NaN;
-  if (typeof duration === 'string' && PLAIN_DURATION.test(duration)) {
-    const terms = [...duration.matchAll(/([\d.]+)(ms|\w)/g)];
-    ms = terms.reduce((sum, [, n, unit]) => sum + Number(n) * UNITS_MS[unit as 'ms'], 0);
-  }
+  const ms = typeof duration === 'number' ? duration : plainMs(duration);
   if (ms < DELAY_MAX_MS) return Math.max(Math.ceil(ms), 0);
   const advice = 'give a duration such as "14d" or "1h30m", or its milliseconds';
   throw new InvalidError(`${name} is ${inspect(duration, { depth: 0 })}; ${advice}`);
@@ -239,10 +243,7 @@ export function encodeCancellation(id: string, options: CancelOptions): Encoded 
   return encode(`"schedule":{"cancel":${JSON.stringify(id)}}`, id, options.idempotencyKey);
 }
 
-/**
- * The server sees a row of the outbox only after its commit, when nobody can be told of a mistake.
- * So such a row may have only the plainest of the forms that the server takes.
- */
+/** A row of the outbox may have only the plainest forms, which row.ts can then judge. */
 function checkForOutbox(options: JobOptions): void {
   for (const [name, value] of Object.entries(options)) {
     const wanted = value === undefined ? undefined : plainFormOf(name, value);
@@ -250,20 +251,14 @@ function checkForOutbox(options: JobOptions): void {
     const shown = name === 'headers' ? 'invalid' : inspect(value, { depth: 0 });
     throw new InvalidError(`the option ${name} is ${shown}; with tx, give ${wanted}`);
   }
-  if (options.delay !== undefined && options.at !== undefined) {
-    throw new InvalidError('the job has the options delay and at; give one');
-  }
-  if (options.cron !== undefined && options.every !== undefined) {
-    throw new InvalidError('the job has the options cron and every; give one');
-  }
 }
 
 /** Returns the form that an option should have, unless it has that. */
 function plainFormOf(name: string, value: unknown): string | false {
   const isText = typeof value === 'string';
   if (DURATIONS.has(name)) {
-    const isMs = typeof value === 'number' && Math.abs(value) < DELAY_MAX_MS;
-    const isPlain = isMs || (isText && PLAIN_DURATION.test(value));
+    const ms = typeof value === 'number' ? value : plainMs(value);
+    const isPlain = Math.abs(ms) < DELAY_MAX_MS && (ms >= 0 || name === 'delay');
     return !isPlain && 'a duration such as "14d" or "1h30m", or its milliseconds';
   }
   if (TIMES.has(name)) {
@@ -271,8 +266,10 @@ function plainFormOf(name: string, value: unknown): string | false {
     return !isIso && !types.isDate(value) && 'a Date, or a time such as "2030-01-31T09:00:00Z"';
   }
   switch (name) {
-    case 'count':
-      return !(Number.isSafeInteger(value) && Number(value) > 0) && 'a whole number from 1';
+    case 'count': {
+      const isCount = Number.isInteger(value) && Number(value) > 0 && Number(value) < 2 ** 31;
+      return !isCount && 'a whole number from 1, below 2**31';
+    }
     case 'overlap':
       return !/^(allow|wait|skip)$/.test(String(value)) && 'allow, wait or skip';
     case 'headers': {

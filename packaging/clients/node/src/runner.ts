@@ -1,5 +1,3 @@
-import { AsyncResource } from 'node:async_hooks';
-
 import { runAsParent } from './chain.js';
 import {
   AuthError,
@@ -20,8 +18,9 @@ import {
   reasonOf,
 } from './job.js';
 import { Locks, STUCK_MS, type Settled, type Terms } from './locks.js';
+import { ATTEMPT_MS } from './patience.js';
 import { type Duration, durationText } from './record.js';
-import { ATTEMPT_MS, type Transport } from './transport.js';
+import type { Transport } from './transport.js';
 import {
   Latch,
   TIMER_MAX_MS,
@@ -32,6 +31,8 @@ import {
   setImmediate,
   setTimeout,
 } from './waiting.js';
+
+const { AsyncResource } = process.getBuiltinModule('node:async_hooks');
 
 interface Settings {
   graceMs: number;
@@ -252,7 +253,7 @@ export class Runner {
     void resource.runInAsyncScope(this.#run, this, job, resource);
   }
 
-  async #run(job: Attempt, resource: AsyncResource): Promise<void> {
+  async #run(job: Attempt, resource: InstanceType<typeof AsyncResource>): Promise<void> {
     let failure: { error: unknown } | undefined;
     this.#locks.check(job); // An earlier handler may have blocked the event loop.
     try {
@@ -348,7 +349,7 @@ export class Runner {
       // The handler of a closed worker must not keep the process alive while the server is away.
       const isLate = this.#abandoned.isSet;
       const abort = isLate ? undefined : this.#abandoned;
-      const request = { path: `${this.#path}/${route}`, body, limitMs: ATTEMPT_MS, abort };
+      const request = { path: `${this.#path}/${route}`, body, abort };
       const timeoutMs = isLate ? LAST_REPORTS_MS : Infinity;
       const { results } = await this.#transport.call<{ results: Settled[] }>(request, timeoutMs);
       if (route === 'complete') this.#checkResults(jobs, results);

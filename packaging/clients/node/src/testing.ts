@@ -1,13 +1,15 @@
 // A server for an application's tests, with any test runner.
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
-import { createInterface } from 'node:readline';
+import type { ChildProcess } from 'node:child_process';
 
 import { Client } from './client.js';
 import { ChronosError, ConfigError, InvalidError, checkNames } from './errors.js';
 import { type Duration, durationMs, durationText } from './record.js';
-import { type ClientOptions, Transport } from './transport.js';
+import { type ClientOptions, Transport, directUrls } from './transport.js';
 import { checkNextTick, clearTimeout, setTimeout } from './waiting.js';
 import type { Workflows } from './workflows.js';
+
+const { execFile, spawn } = process.getBuiltinModule('node:child_process');
+const { createInterface } = process.getBuiltinModule('node:readline');
 
 export interface ServerOptions extends Pick<ClientOptions, 'logger'> {
   /** The server's program. The default is `chronos` on the PATH. */
@@ -73,6 +75,8 @@ export async function startServer(options: ServerOptions = {}): Promise<TestServ
   const handles = [server, server.stderr as unknown as Pick<ChildProcess, 'ref' | 'unref'>];
   for (const handle of handles) handle.unref();
   const url = `http://${http_addr}`;
+  directUrls.add(url);
+  void exited.then(() => directUrls.delete(url));
   const transport = new Transport([url], { logger });
   return {
     client: new Client(url, { logger }),

@@ -1,7 +1,4 @@
-import * as http from 'node:http';
-import * as https from 'node:https';
-import { createSecureContext } from 'node:tls';
-import { URL, urlToHttpOptions } from 'node:url';
+import type { Agent, OutgoingHttpHeaders, RequestOptions } from 'node:http';
 
 import {
   ChronosError,
@@ -11,12 +8,19 @@ import {
   codeOf,
   connectionError,
   kafkaPortError,
+  mentionProxy,
   responseError,
 } from './errors.js';
 import { speaksKafka } from './kafka.js';
 import { patientLookup } from './lookup.js';
+import { ATTEMPT_MS, Patience } from './patience.js';
 import { parseExactly } from './value.js';
 import { type Latch, checkNextTick, clearTimeout, now, pause, setTimeout } from './waiting.js';
+
+const http = process.getBuiltinModule('node:http');
+const https = process.getBuiltinModule('node:https');
+const { createSecureContext } = process.getBuiltinModule('node:tls');
+const { URL, urlToHttpOptions } = process.getBuiltinModule('node:url');
 
 export interface ClientOptions {
   user?: string | undefined;
@@ -29,28 +33,29 @@ export interface ClientOptions {
   cert?: string | Uint8Array | undefined;
   /** The PEM text of the certificate's key. */
   key?: string | Uint8Array | undefined;
-  /** How long a call is retried. The default is 30,000. */
+  /** How long a call may take, with its retries. The default is 30,000. */
   timeoutMs?: number | undefined;
   /** Gets the warnings of the server and the client, and failed jobs. The default is console. */
   logger?: { warn(message: string): void } | undefined;
 }
 
-type TlsOptions = { ca?: Buffer; cert?: Buffer; key?: Buffer };
+type TlsOptions = { ca?: Buffer; cert?: Buffer; key?: Buffer; allowPartialTrustChain?: boolean };
 
 export interface Request {
   /** The path below /v1. */
   path: string;
   /** JSON text. A request without it is a GET. */
   body?: string;
-  /** The time for one attempt. */
-  limitMs?: number;
+  /** How long the request asks the server to hold it. Each attempt gets that time as well. */
+  waitMs?: number;
   abort?: Latch | undefined;
   /** The response has an application's values, whose numbers must not be rounded. */
   hasRuns?: boolean;
 }
 
-/** A broker that takes longer than this is left for the next one. */
-export const ATTEMPT_MS = 10_000;
+/** The URLs of this process's test servers, whose loopback port no proxy elsewhere could reach. */
+export const directUrls = new Set<string>();
+
 /** How long an aborted request waits for a response that may be on its way. */
 const HANG_UP_MS = 2000;
 /** A broker closes an idle connection after 60 s. */
@@ -100,7 +105,8 @@ function tlsOptions(options: ClientOptions): TlsOptions {
   } catch (cause) {
     throw new ConfigError(`cert or key is invalid; ${advice}`, { cause });
   }
-  return { ca, cert, key };
+  // As in Python, the given CA may be an intermediate one.
+  return { ca, cert, key, allowPartialTrustChain: ca && true };
 }
 
 function bearer(token: unknown): string {
@@ -116,22 +122,22 @@ function fixedAuthorization({ user, password, token }: ClientOptions): string | 
   return token && typeof token !== 'function' ? bearer(token) : undefined;
 }
 
-/** Calls the application's function for at most the time of an attempt. */
-async function fetchToken(
-  callback: () => string | Promise<string>,
-  limitMs: number,
-): Promise<string> {
+async function fetchToken(callback: () => string | Promise<string>): Promise<string> {
   const returned = (async () => callback())().catch((error: unknown) => {
     // Its text and its fields may have the secrets of the identity provider.
     const name = error instanceof Error ? error.name : 'a value';
     throw new UnavailableError(`the token function has thrown ${name}`);
   });
+  return bearer(await returned);
+}
+
+function tokenWithin(limitMs: number, token: Promise<string>): Promise<string> {
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise((_, reject) => {
+  const late = new Promise<never>((_, reject) => {
     const fail = () => reject(new UnavailableError('the token function has not returned in time'));
-    timer = setTimeout(fail, limitMs);
+    timer = setTimeout(fail, Math.max(limitMs, 0));
   });
-  return bearer(await Promise.race([returned, late]).finally(() => clearTimeout(timer)));
+  return Promise.race([token, late]).finally(() => clearTimeout(timer));
 }
 
 function parseJson(text: string, hasRuns = false): unknown {
@@ -154,11 +160,11 @@ export class Transport {
   readonly #urls: string[];
   readonly #options: ClientOptions;
   /** The parts of each URL, because parsing it for each request is slow. */
-  readonly #targets: http.RequestOptions[];
+  readonly #targets: RequestOptions[];
   /** For each URL, when the wait ends that its last failure has asked for. */
   readonly #freeAt: number[];
-  readonly #plain: http.Agent;
-  readonly #secure: https.Agent;
+  readonly #plain: Agent;
+  readonly #secure: Agent;
   readonly #tls: TlsOptions;
   readonly #warnedAt = new Map<string, number>();
   #current = 0;
@@ -177,7 +183,7 @@ export class Transport {
     this.timeoutMs = options.timeoutMs ?? 30_000;
     if (!(this.timeoutMs > 0)) throw new ConfigError('timeoutMs must be a number above 0');
     this.#tls = tlsOptions(options);
-    const pooling = { keepAlive: true, timeout: IDLE_MS, lookup: patientLookup() };
+    const [pooling, lookup] = [{ keepAlive: true, timeout: IDLE_MS }, patientLookup()];
     this.#plain = new http.Agent(pooling);
     this.#secure = new https.Agent({ ...pooling, ...this.#tls });
     this.#targets = this.#urls.map((url) => {
@@ -186,6 +192,7 @@ export class Transport {
         host: hostname,
         port,
         path,
+        lookup,
         agent: protocol === 'https:' ? this.#secure : this.#plain,
       };
     });
@@ -213,15 +220,21 @@ export class Transport {
     return own + Math.max(quotaMs, this.#freeAt[this.#current]! - now());
   }
 
+  patience(): Patience {
+    return new Patience(this.#urls.length, this.timeoutMs);
+  }
+
   /** Repeats a request while the server is unavailable, until the timeout or its abort. */
   async call<R>(request: Request, timeoutMs = this.timeoutMs): Promise<R> {
-    const deadline = now() + timeoutMs;
+    const [deadline, patience] = [now() + timeoutMs, this.patience()];
     for (let failures = 1; ; failures++) {
+      const [beganAt, limitMs] = [now(), (request.waitMs ?? 0) + patience.shareMs(deadline)];
       try {
-        return await this.attempt<R>(request);
+        return await this.attempt<R>({ ...request, limitMs });
       } catch (error) {
+        patience.noteFailure(beganAt);
         const waitMs = this.backoffMs(failures, error);
-        const isInTime = now() + waitMs < deadline;
+        const isInTime = now() + waitMs + patience.leastMs() <= deadline;
         if (!(error instanceof UnavailableError) || !isInTime) throw error;
         this.warn(`${error.message}; trying again`);
         await pause(waitMs, request.abort);
@@ -231,13 +244,17 @@ export class Transport {
   }
 
   /** Sends a request once, or twice if a token must be renewed. It throws only ChronosErrors. */
-  async attempt<R>(request: Request, mayRenew = true): Promise<R> {
+  async attempt<R>(request: Request & { limitMs: number }, mayRenew = true): Promise<R> {
     checkNextTick();
+    const endsAt = now() + request.limitMs;
     const index = this.#current;
     const url = this.#urls[index]!;
-    const authorization = this.#authorization ?? (await this.#authorize());
+    const authorization = this.#authorization ?? (await this.#authorize(request.limitMs));
+    const proxying = this.#proxyingAgent(index);
+    const target = this.#targets[index]!;
     try {
-      const body = await this.#exchange(index, request, authorization);
+      const route = proxying ? { ...target, ...this.#tls, agent: proxying } : target;
+      const body = await this.#exchange(index, route, request, endsAt - now(), authorization);
       this.#hasSucceeded = true;
       for (const warning of body.warnings ?? []) this.warn(warning);
       return body as R;
@@ -245,20 +262,32 @@ export class Transport {
       const error = thrown as ChronosError;
       if (error.status === 401 && typeof this.#options.token === 'function') {
         if (this.#authorization === authorization) this.#authorization = undefined;
-        if (mayRenew) return this.attempt(request, false);
+        if (mayRenew) return this.attempt({ ...request, limitMs: endsAt - now() }, false);
       }
       const blamesBroker = error instanceof UnavailableError || error instanceof ConfigError;
+      if (blamesBroker && proxying) mentionProxy(error);
       if (blamesBroker && !request.abort?.isSet) this.#leave(index, error);
       // Once a URL has worked, a strange response comes from a proxy whose server is away.
       if (error instanceof ConfigError && this.#hasSucceeded) {
         throw new UnavailableError(error.message, { cause: error.cause, status: error.status });
       }
       const hasHungUp = /^(ECONNRESET|EPIPE)$/.test(codeOf(error) ?? '') && !request.abort?.isSet;
-      if (hasHungUp && !this.#hasSucceeded && (await speaksKafka(url, this.#tls))) {
+      const mayBeKafka = hasHungUp && !this.#hasSucceeded && !proxying;
+      if (mayBeKafka && (await speaksKafka(url, this.#tls, endsAt - now()))) {
         throw kafkaPortError(url);
       }
       throw error;
     }
+  }
+
+  /**
+   * Returns the global agent while Node.js has given it the settings of a proxy. A copy of them
+   * could differ, because they are the live environment, which that agent has read only once.
+   */
+  #proxyingAgent(index: number): Agent | undefined {
+    const { globalAgent } = this.#targets[index]!.agent === this.#secure ? https : http;
+    const { options } = globalAgent as { options?: { proxyEnv?: object } };
+    return options?.proxyEnv && !directUrls.has(this.#urls[index]!) ? globalAgent : undefined;
   }
 
   /** Moves on from a URL that has failed, to the next of those that are free first. */
@@ -272,20 +301,25 @@ export class Transport {
   }
 
   /** Gets a token, if the client has a function for that. Concurrent requests share the call. */
-  async #authorize(): Promise<string | undefined> {
+  async #authorize(limitMs: number): Promise<string | undefined> {
     const { token } = this.#options;
     if (typeof token !== 'function') return undefined;
-    this.#fetchingToken ??= fetchToken(token, Math.min(ATTEMPT_MS, this.timeoutMs)).finally(() => {
-      this.#fetchingToken = undefined;
-    });
-    this.#authorization = await this.#fetchingToken;
-    return this.#authorization;
+    this.#fetchingToken ??= tokenWithin(Math.min(ATTEMPT_MS, this.timeoutMs), fetchToken(token))
+      .then((fresh) => (this.#authorization = fresh))
+      .finally(() => (this.#fetchingToken = undefined));
+    return tokenWithin(limitMs, this.#fetchingToken);
   }
 
-  #exchange(index: number, request: Request, authorization?: string) {
-    const [url, target] = [this.#urls[index]!, this.#targets[index]!];
-    const { path, body, abort, limitMs = Math.min(ATTEMPT_MS, this.timeoutMs) } = request;
-    const headers: http.OutgoingHttpHeaders = { 'User-Agent': USER_AGENT };
+  #exchange(
+    index: number,
+    target: RequestOptions,
+    request: Request,
+    limitMs: number,
+    authorization?: string,
+  ) {
+    const url = this.#urls[index]!;
+    const { path, body, abort } = request;
+    const headers: OutgoingHttpHeaders = { 'User-Agent': USER_AGENT };
     if (body !== undefined) headers['Content-Type'] = 'application/json';
     if (authorization) headers.Authorization = authorization;
     const method = body === undefined ? 'GET' : 'POST';
@@ -293,9 +327,13 @@ export class Transport {
     let cleanUp = () => {};
     return new Promise<{ warnings?: string[] }>((resolve, reject) => {
       if (abort?.isSet) throw new Error('the request was aborted');
-      const sent = (target.agent === this.#secure ? https : http).request(options);
-      const giveUp = () => sent.destroy(new Error('no response in time'));
-      let timer = setTimeout(giveUp, limitMs);
+      const sent = (url.startsWith('https:') ? https : http).request(options);
+      const giveUp = () => {
+        // A request that waits for a tunnel would emit no error.
+        reject(new Error('no response in time'));
+        sent.destroy();
+      };
+      let timer = setTimeout(giveUp, Math.max(limitMs, 0));
       // Closing only the sending side ends a poll, and still lets its response be read. A full
       // close could discard jobs that the server has just sent, which would cost them an attempt.
       const hangUp = () => {

@@ -1,5 +1,4 @@
 // Replays a workflow for one job, and commits what is new.
-import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { type Batcher, ENTRIES_MAX, type Part, countFitting } from './batcher.js';
 import { callAtStackBottom, isCalledByWorkflow } from './callstack.js';
@@ -21,6 +20,8 @@ import {
   checkName,
   nameOf,
 } from './workflow.js';
+
+const { AsyncLocalStorage } = process.getBuiltinModule('node:async_hooks');
 
 type Call = 'step' | 'sleep' | 'wait' | 'map';
 type Outcome = { value?: unknown; error?: string; signal?: number; cancelled?: boolean };

@@ -1,5 +1,5 @@
 // Converts a job's data to JSON and back, and refuses what would not arrive as it was given.
-import { types } from 'node:util';
+const { types } = process.getBuiltinModule('node:util');
 
 /** A part of a value that JSON would change. */
 interface Flaw {

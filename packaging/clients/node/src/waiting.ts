@@ -3,11 +3,12 @@
 // An application's test may fake the global timers and those of node:timers, or run in jsdom, which
 // has no setImmediate and an AbortSignal of its own. So the library keeps the functions that it
 // finds when it is loaded, and uses no AbortSignal for itself.
-import { performance } from 'node:perf_hooks';
-import * as timers from 'node:timers';
-import { runInThisContext } from 'node:vm';
 
 import { ConfigError } from './errors.js';
+
+const { performance } = process.getBuiltinModule('node:perf_hooks');
+const timers = process.getBuiltinModule('node:timers');
+const { runInThisContext } = process.getBuiltinModule('node:vm');
 
 export const { setTimeout, clearTimeout, setInterval, clearInterval, setImmediate } = timers;
 

@@ -1,6 +1,3 @@
-import { hash, randomUUID } from 'node:crypto';
-import { URLSearchParams } from 'node:url';
-
 import { Batcher } from './batcher.js';
 import type { QueueSettings, WorkOptions } from './client.js';
 import { Endings } from './endings.js';
@@ -37,6 +34,9 @@ import {
   failureOf,
   nameOf,
 } from './workflow.js';
+
+const { hash, randomUUID } = process.getBuiltinModule('node:crypto');
+const { URLSearchParams } = process.getBuiltinModule('node:url');
 
 const SETTINGS = [
   'attempts',

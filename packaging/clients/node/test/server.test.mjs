@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { EventEmitter, once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { after, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -361,10 +362,18 @@ test("within a group, a job reaches only its own queue's handler", async () => {
 
 test('with tx, a call inserts rows that the server takes, or refuses all of them', async (t) => {
   const { queue } = await open('outbox');
-  const query = t.mock.fn(async (/** @type {string} */ _, /** @type {unknown[]=} */ _values) => {});
+  const query = t.mock.fn(async (/** @type {string} */ _, /** @type {unknown[]=} */ _values) => [
+    1,
+  ]);
   const tx = { query, escapeLiteral: String };
   /** @type {object[]} */
-  const wrong = [{ delay: '14 dayz' }, { delay: '14' }, { delay: Date.now() }, { at: 'soon' }];
+  const wrong = [
+    { delay: '14 dayz' },
+    { delay: '14' },
+    { delay: Date.now() },
+    { at: 'soon' },
+    { jitter: -1 },
+  ];
   for (const options of [...wrong, { id: 7 }, { key: null }, { headers: { a: 1 } }, { tx }]) {
     const added = queue.addMany([{ data: 1 }, { data: 2, ...options }], { tx });
     await assert.rejects(added, new RegExp(`index 1 is invalid: .*option ${Object.keys(options)}`));
@@ -380,16 +389,64 @@ test('with tx, a call inserts rows that the server takes, or refuses all of them
   await queue.cancel('b', { tx });
   assert.equal(await queue.get('a'), undefined);
   for (const call of query.mock.calls) {
-    const [name, records] = /** @type {[string, string[]]} */ (call.arguments[1]);
+    const [name, records] = /** @type {[string, string]} */ (call.arguments[1]);
     const response = await fetch(`${chronos.url}/v1/queues/${name}/records`, {
       method: 'POST',
       headers: { 'Content-Type': 'application/json' },
-      body: `{"records":[${records}]}`,
+      body: `{"records":[${records.split('\n')}]}`,
     });
     assert.equal(response.status, 200);
   }
   await chronos.advance('2h');
   assert.deepEqual(await drained(queue), [3, 1]);
+});
+
+/** @type {{accepted: object[], refused: [object, string][]}} */
+const ROWS = JSON.parse(readFileSync(new URL('../../testdata/rows.json', import.meta.url), 'utf8'));
+
+/**
+ * @param {object} row
+ * @param {Date} now
+ */
+function jobOf(row, now) {
+  const options = Object.entries(row).map(([name, value]) => {
+    if (name === 'header_count') return ['headers', { ...Array(value).fill('') }];
+    if (/^(at|deadline|start|until)$/.test(name))
+      return [name, new Date(+now + value * 86_400_000)];
+    const repeated = /^(\p{L})\*(\d+)$/u.exec(value);
+    const option = name.replace(/_(.)/, (_, letter) => letter.toUpperCase());
+    return [option, repeated ? repeated[1].repeat(Number(repeated[2])) : value];
+  });
+  return { data: 1, ...Object.fromEntries(options) };
+}
+
+test('with tx, a job is refused if and only if the server refuses it', async (t) => {
+  const { client, queue } = await open('rows');
+  const now = await chronos.now();
+  const tx = { query: t.mock.fn(async () => [1]), escapeLiteral: String };
+  for (const [row, refusal] of ROWS.refused) {
+    const error = await queue.addMany([jobOf(row, now)]).catch((e) => e);
+    assert.ok(error.cause instanceof InvalidError, refusal);
+    const added = queue.addMany([{ data: 0 }, jobOf(row, now)], { tx });
+    await assert.rejects(added, new RegExp(`InvalidError: .*index 1 is invalid: .*${refusal}`));
+  }
+  await assert.rejects(queue.cancel('x'.repeat(256), { tx }), /InvalidError: id has 256 bytes/);
+  await assert.rejects(client.queue('my mails').add(1, { tx }), /cannot be the name of a queue/);
+  const miscased = { id: 'a', cron: '@daily', tz: 'Europe/berlin', tx };
+  await assert.rejects(queue.add(1, miscased), /IANA time zone/);
+  const flows = client.workflows('flows');
+  await assert.rejects(flows.cancel('a', 'r'.repeat(4097), { tx }), /the reason has 4097 bytes/);
+  const data = 'x'.repeat((1 << 20) - 1024 - '""'.length);
+  await assert.rejects(flows.add('a', `${data}x`, { tx }), /with tx, data has 1047553 bytes/);
+  assert.equal(tx.query.mock.callCount(), 0);
+
+  await flows.add('a', data, { tx });
+  await flows.cancel('a', 'r'.repeat(4096), { tx });
+  for (const job of ROWS.accepted.map((row) => jobOf(row, now))) {
+    await queue.addMany([job]);
+    await queue.addMany([job], { tx });
+    await queue.cancel('a');
+  }
 });
 
 test('an invalid job fails only its own call', async () => {
@@ -533,13 +590,14 @@ test("Kafka's port is named at once", async () => {
   }
 });
 
-test('a blocked event loop is named, and a job whose lock it has cost does not start', async () => {
-  const { queue, log } = await open('blocked', { lock: '2s' });
+test('a blocked event loop is named, and a job whose lock it has cost does not start', async (t) => {
+  const { queue, log } = await open('blocked', { lock: '1m' });
   await queue.addMany([{ data: 1 }, { data: 2 }]);
   let runs = 0;
   function block() {
     runs++;
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2100);
+    const now = performance.now.bind(performance);
+    t.mock.method(performance, 'now', () => now() + 61_000);
     void worker.close();
   }
   const worker = queue.work(block, { concurrency: 2 });

@@ -530,7 +530,7 @@ test('with tx, a call inserts a row that the server takes', async (t) => {
   });
   const { chronos, queue } = await start(t, [echo]);
   const rows: string[] = [];
-  const query = async (_: string, values?: unknown[]) => rows.push(...(values![1] as string[]));
+  const query = async (_: string, values?: unknown[]) => [rows.push(values![1] as string)];
   const tx = { query, escapeLiteral: String };
   for (const bad of [{ id: '~1' }, { id: 'x'.repeat(256) }, { delay: 'soon' }, { at: 'soon' }]) {
     await assert.rejects(queue.add(echo, null, { ...bad, tx }), { name: 'InvalidError' });

@@ -1,44 +1,18 @@
 // Runs the outbox with node-postgres and Debian's PostgreSQL.
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { chownSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 
 import { startServer } from 'chronosdb/testing';
 import postgres from 'pg';
 
 import { markPaid } from '../../../../../docs/examples/node/reminders-in-postgres.js';
+import { startPostgres } from './database.mts';
 
-const VERSIONS = '/usr/lib/postgresql';
-const NOBODY = 65534;
 const binary = process.env.CHRONOS_BIN;
 
-/** Starts a server that has only a Unix socket, and returns its URL. */
-async function startPostgres(t) {
-  const bin = `${VERSIONS}/${Math.max(...readdirSync(VERSIONS).map(Number))}/bin`;
-  const cwd = mkdtempSync(`${tmpdir()}/postgres-`);
-  const user = process.getuid() === 0 ? { uid: NOBODY, gid: NOBODY } : {}; // It refuses root.
-  if (user.uid) chownSync(cwd, NOBODY, NOBODY);
-  execFileSync(`${bin}/initdb`, ['-D', cwd, '-U', 'shop', '-A', 'trust', '-N'], { cwd, ...user });
-  const server = spawn(`${bin}/postgres`, ['-D', cwd, '-k', cwd, '-h', ''], { cwd, ...user });
-  const exited = once(server, 'exit');
-  t.after(async () => {
-    server.kill(); // It waits for its clients.
-    await exited;
-    rmSync(cwd, { recursive: true });
-  });
-  await new Promise((resolve, reject) => {
-    createInterface(server.stderr).on('line', (line) => /ready to accept/.test(line) && resolve());
-    void exited.then(() => reject(new Error('PostgreSQL has not started')));
-  });
-  return `postgres://shop@/postgres?host=${cwd}`;
-}
-
 test('only the jobs of committed transactions arrive', { timeout: 120_000 }, async (t) => {
-  const url = await startPostgres(t);
+  const { url, close } = await startPostgres();
+  t.after(close);
   const chronos = await startServer({ binary });
   t.after(chronos.close);
   const reminders = chronos.client.queue('reminders');

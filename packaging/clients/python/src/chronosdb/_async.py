@@ -80,7 +80,7 @@ class AsyncClient(BaseClient):
 
 
 class AsyncQueue(BaseQueue):
-    """The methods are those of `Queue`. `tx` may be of asyncpg or of async psycopg too."""
+    """The methods are those of `Queue`. `tx` may be an async connection or session too."""
 
     _client: AsyncClient
 

@@ -14,10 +14,11 @@ from collections.abc import Callable
 from typing import Any, cast
 from urllib.parse import quote, urlsplit
 
+from ._proxy import Proxy
 from ._threads import Threads
 
 # All times are seconds.
-_CONNECT_TIMEOUT = 3.0  # for each address of a host
+_CONNECT_TIMEOUT = 3.0  # for each address of a host, and for a TLS handshake
 _IDLE_MAX = 15.0  # A firewall may forget an older connection without a word.
 _LOOKUP_PATIENCE = 0.5  # after which the addresses of the previous lookup serve
 _LOOKUPS_MAX = 4
@@ -26,6 +27,10 @@ _IDLE_CONNECTIONS_MAX = 64  # for each URL
 
 class ConnectError(OSError):
     """Nothing has been sent. The cause says why."""
+
+
+class TunnelError(OSError):
+    """The proxy has refused a tunnel. The argument is its status."""
 
 
 class Line:
@@ -79,14 +84,23 @@ class _Reader(io.RawIOBase):
 class Endpoint:
     """The connections of one process to one URL. Its callers bound those in use."""
 
-    def __init__(self, url: str, tls: Callable[[], ssl.SSLContext]) -> None:
-        parts = urlsplit(url)
+    def __init__(self, url: str, tls: Callable[[], ssl.SSLContext], proxy: Proxy | None) -> None:
+        parts, self.proxy = urlsplit(url), proxy
         self._is_secure, self._tls = parts.scheme == "https", tls
-        self._host = (parts.hostname or "").encode("idna").decode()
-        self._port = parts.port or (443 if self._is_secure else 80)
-        host = f"[{self._host}]" if ":" in self._host else self._host
+        self._name = (parts.hostname or "").encode("idna").decode()
+        port = parts.port or (443 if self._is_secure else 80)
+        self._host, self._port = (proxy.host, proxy.port) if proxy else (self._name, port)
+        host = f"[{self._name}]" if ":" in self._name else self._name
         self._authority = f"{host}:{parts.port}" if parts.port else host
         self._prefix = quote(parts.path, safe="/%:@!$&'()*+,;=")
+        self._headers = f"Host: {self._authority}\r\n"
+        self._tunnel = ""  # the request that opens one
+        if proxy and self._is_secure:
+            target = f"{host}:{port}"
+            self._tunnel = f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{proxy.login}\r\n"
+        elif proxy:
+            self._prefix = f"http://{self._authority}{self._prefix}"
+            self._headers += proxy.login
         self._lookups = Threads("lookup", limit=_LOOKUPS_MAX, linger=0)
         self._addresses: list[str] = []  # The first has worked last.
         self._idle: deque[tuple[socket.socket, float]] = deque()  # with the time of the last use
@@ -102,7 +116,7 @@ class Endpoint:
         method = "GET" if body is None else "POST"
         if body is not None:
             headers += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
-        head = f"{method} {self._prefix}{path} HTTP/1.1\r\nHost: {self._authority}\r\n{headers}\r\n"
+        head = f"{method} {self._prefix}{path} HTTP/1.1\r\n{self._headers}{headers}\r\n"
         sock = self._reuse() or self.connect(self._is_secure, deadline)
         is_reusable = False
         try:
@@ -131,12 +145,25 @@ class Endpoint:
             with contextlib.ExitStack() as on_failure:
                 on_failure.callback(sock.close)
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if self._tunnel:
+                    self._open_tunnel(sock, deadline)
                 if is_secure:
-                    sock = self._tls().wrap_socket(sock, server_hostname=self._host)
+                    sock = _secured(sock, self._tls(), self._name, deadline)
+                elif self.proxy and self.proxy.is_secure:
+                    sock = _secured(sock, self._tls(), self._host, deadline)
                 on_failure.pop_all()
             return sock
-        except OSError as error:
+        except (OSError, http.client.HTTPException) as error:
             raise ConnectError from error
+
+    def _open_tunnel(self, sock: socket.socket, deadline: float) -> None:
+        sock.sendall(self._tunnel.encode())
+        # The reader can buffer nothing of the server's, because the client speaks first in TLS.
+        reader = cast(Any, _Reader(sock, deadline))
+        with http.client.HTTPResponse(reader, method="CONNECT") as response:
+            response.begin()
+        if response.status != 200:
+            raise TunnelError(response.status)
 
     def _dial(self, deadline: float) -> socket.socket:
         failure = OSError("the host has no address")
@@ -185,6 +212,11 @@ def time_left(deadline: float) -> float:
     if (seconds := deadline - time.monotonic()) <= 0:
         raise TimeoutError
     return seconds
+
+
+def _secured(sock: socket.socket, tls: ssl.SSLContext, name: str, deadline: float) -> ssl.SSLSocket:
+    sock.settimeout(min(_CONNECT_TIMEOUT, time_left(deadline)))
+    return tls.wrap_socket(sock, server_hostname=name)
 
 
 def _is_open(sock: socket.socket) -> bool:

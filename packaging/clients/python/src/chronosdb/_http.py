@@ -13,7 +13,7 @@ from functools import cache
 from typing import cast
 from urllib.parse import quote, unquote_plus, urlsplit
 
-from ._connection import ConnectError, Endpoint, Line, time_left
+from ._connection import ConnectError, Endpoint, Line, TunnelError, time_left
 from ._errors import (
     AuthError,
     ChronosError,
@@ -30,12 +30,14 @@ from ._values import encode
 
 # All times are seconds. A broker that is silent for ATTEMPT_TIMEOUT loses its turn to the next.
 ATTEMPT_TIMEOUT = 10.0
+_ATTEMPT_MIN = 0.5  # A shorter one would replace the cause of a failure with its own timeout.
 _PAUSE_MIN, _PAUSE_MAX = 0.05, 2.0
 _LINGER = 10.0  # of an idle thread
 _RETRY_AFTER_MAX = 3600
 _TOKEN_CALLS_MAX = 8  # at once
 _PROBLEM = "urn:chronosdb:problem:"
 UNKNOWN_RUN = _PROBLEM + "unknown-run"
+_PROXY_ADVICE = "check http_proxy or https_proxy and its login, or add the host to no_proxy"
 _URL_ADVICE = "check that the URL is that of the server's --http-addr, whose default port is 8080"
 # The requests that name only one queue, so that nothing else can be missing.
 _QUEUE_IN_PATH = re.compile(r"(?<=^queues/)[^/]+(?=/(records|receive|runs)$)|(?<=\?topic=)[^&]+")
@@ -54,15 +56,19 @@ def queue_path(name: str, route: str) -> str:
 
 
 class Backoff:
-    """The pauses between the attempts of one operation, and the waits that servers ask for."""
+    """The times of one operation's attempts and pauses, and the waits that servers ask for."""
 
-    def __init__(self, urls: list[str]) -> None:
-        self._limit = _PAUSE_MIN
+    def __init__(self, urls: list[str], timeout: float) -> None:
+        self._timeout, self._limit = timeout, _PAUSE_MIN
+        self._untried = set(urls)
+        self._took = 0.0  # the last failed attempt
         self._has_warned = False
         self._free_at = dict.fromkeys(urls, 0.0)
 
-    def note(self, url: str, error: ChronosError) -> None:
+    def note(self, url: str, error: ChronosError, took: float) -> None:
         """A quota holds on every broker, but an outage only at its URL."""
+        self._untried.discard(url)
+        self._took = took
         if error._retry_after:
             for one in self._free_at if error.status == 429 else [url]:
                 self._free_at[one] = max(self._free_at[one], time.monotonic() + error._retry_after)
@@ -71,6 +77,21 @@ class Backoff:
         """Returns the first URL that is free, or else the one that is free first."""
         now = time.monotonic()
         return min(urls, key=lambda url: max(self._free_at[url], now))
+
+    def share(self, deadline: float) -> float:
+        """Returns the time of an attempt. It leaves half of the rest to the URLs after this one."""
+        left = deadline - time.monotonic()
+        share = left / 2 if len(self._untried) > 1 else left
+        return min(max(share, self.least()), ATTEMPT_TIMEOUT)
+
+    def least(self) -> float:
+        """Returns the time that a call must have left for a retry.
+
+        A shared request ends with its oldest call. If slow failures did not raise this bound, a
+        stream of calls would keep all requests too short for a slow server.
+        """
+        slow = 0 if self._untried else min(2 * self._took, ATTEMPT_TIMEOUT / 2, self._timeout / 2)
+        return max(slow, min(_ATTEMPT_MIN, self._timeout / 4))
 
     def pause(self) -> float:
         asked = max(min(self._free_at.values()) - time.monotonic(), 0)
@@ -92,7 +113,7 @@ class Http:
         self.threads = Threads("request", linger=_LINGER)
         """For requests whose caller cannot wait. Each user has a bound of its own."""
         tls = cache(settings.tls)
-        self._endpoints = {url: Endpoint(url, tls) for url in settings.urls}
+        self._endpoints = {url: Endpoint(url, tls, via) for url, via in settings.proxies.items()}
         self._order = settings.urls  # The first is in use.
         self._token_calls = Threads("token", limit=_TOKEN_CALLS_MAX, linger=0)
         # The server counts workers by this header.
@@ -104,21 +125,25 @@ class Http:
             endpoint.close()
 
     def backoff(self) -> Backoff:
-        return Backoff(self.settings.urls)
+        return Backoff(self.settings.urls, self.settings.timeout)
 
-    def call(self, path: str, body: Json | None = None, *, began: float | None = None) -> Json:
-        """Repeats a request while the server is unavailable, until the client's timeout."""
+    def call(
+        self, path: str, body: Json | None = None, *, began: float | None = None, wait: float = 0
+    ) -> Json:
+        """Repeats a request while the server is unavailable, until the client's timeout.
+
+        Each attempt also gets `wait`, for which the request asks the server to hold it.
+        """
         deadline = (time.monotonic() if began is None else began) + self.settings.timeout
         if time.monotonic() >= deadline:
             raise UnavailableError("the call has waited too long behind others; check the server")
-        seconds = min(ATTEMPT_TIMEOUT, self.settings.timeout)
         encoded, backoff = None if body is None else encode(body), self.backoff()
         while True:
             try:
-                return self.attempt(path, encoded, seconds, backoff)
+                return self.attempt(path, encoded, wait + backoff.share(deadline), backoff)
             except UnavailableError as error:
                 pause = backoff.pause()
-                if time.monotonic() + pause >= deadline:
+                if time.monotonic() + pause + backoff.least() > deadline:
                     raise
                 backoff.warn_once(error)
             time.sleep(pause)
@@ -143,17 +168,21 @@ class Http:
         line: Line | None = None,
     ) -> Json:
         """Sends a request to one server. If that one fails, the next attempt goes to the next."""
-        url = backoff.choose(self._order)
+        url, began = backoff.choose(self._order), time.monotonic()
+        endpoint, deadline = self._endpoints[url], began + seconds
         try:
             try:
-                return self._log_in_and_send(url, path, body, time.monotonic() + seconds, line)
+                return self._log_in_and_send(url, path, body, deadline, line)
             except (http.client.HTTPException, OSError) as error:
                 is_new = not self.settings.have_worked and not (line and line.is_closed)
-                if is_new and _has_hung_up(error) and speaks_kafka(self._endpoints[url]):
+                if is_new and _has_hung_up(error) and speaks_kafka(endpoint, deadline):
                     raise ConfigError(f"{url} is Kafka's port; {_URL_ADVICE}") from None
                 raise _connection_error(url, error) from None
         except (UnavailableError, ConfigError) as error:
-            backoff.note(url, error)
+            if proxy := endpoint.proxy:
+                via = f"the request goes through the proxy {proxy.host}:{proxy.port}"
+                error.args = (f"{error}; {via}, so also {_PROXY_ADVICE}",)
+            backoff.note(url, error, time.monotonic() - began)
             self._order = sorted(self._order, key=lambda other: other == url)
             if isinstance(error, ConfigError) and self.settings.have_worked:
                 raise UnavailableError(*error.args) from None  # A proxy may have lost its server.
@@ -210,10 +239,12 @@ def _response_error(url: str, path: str, status: int, fields: object, text: byte
     is_ours = kind.startswith(_PROBLEM)
     detail = problem["detail"] if is_ours else f"status {status}"
     error: ChronosError
-    if status >= 500 or status in (408, 429):
+    if _is_transient(status):
         error = UnavailableError(f"{url} is unavailable: {detail}")
     elif status == 401:
         error = AuthError(f"{url} refuses the login: {detail}; check user and password, or token")
+    elif status == 407:
+        error = ConfigError(f"the proxy of {url} refuses the login")
     elif status == 403 and is_ours:
         error = AuthError(detail)
     elif kind in (_PROBLEM + "unknown-topic", _PROBLEM + "unknown-group"):
@@ -238,6 +269,10 @@ def _response_error(url: str, path: str, status: int, fields: object, text: byte
     return error
 
 
+def _is_transient(status: int) -> bool:
+    return status >= 500 or status in (408, 429)
+
+
 def _has_hung_up(error: Exception) -> bool:
     # A TLS handshake is part of connecting.
     cause = error.__cause__ if isinstance(error, ConnectError) else error
@@ -247,6 +282,10 @@ def _has_hung_up(error: Exception) -> bool:
 def _connection_error(url: str, error: Exception) -> ChronosError:
     if isinstance(error, ConnectError):
         cause = error.__cause__
+        if isinstance(cause, TunnelError):
+            status = cause.args[0]
+            kind = UnavailableError if _is_transient(status) else ConfigError
+            return kind(f"the proxy refuses a tunnel to {url} with status {status}")
         if isinstance(cause, ssl.SSLCertVerificationError):
             return ConfigError(
                 f"{url} has a certificate that cannot be verified ({cause}); "

@@ -239,18 +239,15 @@ def _header_list(headers: object) -> list[Json]:
 
 
 def _check_unattended(options: Mapping[str, object]) -> None:
-    """The server sees a row of the outbox only after the commit, when no caller can be told."""
+    """A row of the outbox may have only the plainest forms, which `_rows` can then judge."""
     given = {name: value for name, value in options.items() if value is not None}
-    for one, other in (("delay", "at"), ("cron", "every")):
-        if one in given and other in given:
-            raise InvalidError(f"a job has both {one} and {other}; give one of them")
     for name, value in given.items():
         if name in _DURATIONS:
             check_plain_duration(name, value)
         elif name in ("at", "deadline", "start", "until") and not isinstance(value, datetime):
             raise InvalidError(f"{name} is {value!r}; give a datetime with a time zone")
-        elif name == "count" and not (isinstance(value, int) and value > 0):
-            raise InvalidError(f"count is {value!r}; give a whole number from 1")
+        elif name == "count" and not (type(value) is int and 0 < value < 2**31):
+            raise InvalidError(f"count is {value!r}; give a whole number from 1, below 2**31")
         elif name == "overlap" and value not in ("allow", "wait", "skip"):
             raise InvalidError(f"overlap is {value!r}; give allow, wait or skip")
 

@@ -183,10 +183,12 @@ class BaseWorkflows:
         fields |= {"name": self.name, "workflows": True, "update": True}
         self._client._states.get().http.call("queues", fields, began=began)
 
-    def _read(self, id: str, began: float | None = None, **query: str) -> Json:
-        query["id"] = require_name("id", id)
+    def _read(self, id: str, began: float | None = None, wait: float = 0) -> Json:
+        query = {"id": require_name("id", id)}
+        if wait:
+            query["wait"] = f"{math.ceil(wait * 1000)}ms"
         path = f"{queue_path(self.name, 'run')}?{urlencode(query)}"
-        return self._client._states.get().http.call(path, began=began)
+        return self._client._states.get().http.call(path, began=began, wait=wait)
 
     def _get(self, id: str, began: float | None = None) -> RunStatus | None:
         try:
@@ -214,7 +216,7 @@ class BaseWorkflows:
         longest = min(ATTEMPT_TIMEOUT, self._client._settings.timeout) / 2
         wait = max(0, min(deadline - time.monotonic(), longest))
         try:
-            run = self._read(id, wait=f"{math.ceil(wait * 1000)}ms")
+            run = self._read(id, wait=wait)
         except NotFoundError as error:
             if error.type == UNKNOWN_RUN and time.monotonic() < deadline < math.inf:
                 return []  # Its start may be on its way from an outbox or a producer.

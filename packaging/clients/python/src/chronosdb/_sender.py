@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._errors import ChronosError, InvalidError, UnavailableError
-from ._http import ATTEMPT_TIMEOUT, Http, queue_path
+from ._http import Http, queue_path
 from ._records import Added, Json, Record
 
 type Result = Added | ChronosError
@@ -85,7 +85,7 @@ class Sender[T]:
         # These belong to the thread that sends.
         self._limit, self._backoff = _RECORDS_MAX, http.backoff()
         self._resume_at = 0.0
-        self._stored_at = 0.0  # when the last request succeeded
+        self._answered_at = 0.0  # when a server last stored or refused a request
         self._finished: list[_Ticket] = []  # whose callers are not yet woken
 
     def send(self, records: Sequence[Record]) -> list[T | ChronosError]:
@@ -186,30 +186,34 @@ class Sender[T]:
             return
         try:
             self._attempt(batch)
-            self._stored_at, self._limit = time.monotonic(), min(2 * self._limit, _RECORDS_MAX)
+            self._answered_at, self._limit = time.monotonic(), min(2 * self._limit, _RECORDS_MAX)
             if self._resume_at:
                 self._forget_trouble()
         except UnavailableError as error:
             self._back_off(error)
         except ChronosError as error:
+            self._answered_at = time.monotonic()
             if isinstance(error, InvalidError) and len(batch) > 1:
                 self._limit = len(batch) // 2  # Halve the request until the culprit is alone.
             else:
                 self._fail(batch, error)
 
     def _back_off(self, error: UnavailableError) -> None:
-        """Fails the records whose time ends before the next attempt."""
+        """Fails the records whose time is too short for the next attempt."""
         self._resume_at = time.monotonic() + self._backoff.pause()
-        cutoff = self._resume_at - self._http.settings.timeout
+        cutoff = self._resume_at + self._backoff.least()
         with self._lock:
             waiting = [entry for entry in self._entries if not entry.is_over()]
-        # The wait behind requests that have succeeded does not count.
-        late = [one for one in waiting if max(one.ticket.began, self._stored_at) <= cutoff]
+        late = [entry for entry in waiting if self._deadline_of(entry) < cutoff]
         self._fail(late, error)
         if len(late) < len(waiting):
             self._backoff.warn_once(error)
         else:
             self._forget_trouble()
+
+    def _deadline_of(self, entry: _Entry) -> float:
+        """The wait behind requests that a server has answered does not count."""
+        return max(entry.ticket.began, self._answered_at) + self._http.settings.timeout
 
     def _next_batch(self) -> list[_Entry]:
         """Returns the oldest records. The server refuses a request that repeats an ID."""
@@ -233,7 +237,7 @@ class Sender[T]:
 
     def _attempt(self, batch: list[_Entry]) -> None:
         body = self._route.body_of([entry.record.body for entry in batch])
-        seconds = min(ATTEMPT_TIMEOUT, self._http.settings.timeout)
+        seconds = self._backoff.share(self._deadline_of(batch[0]))
         try:
             response = self._http.attempt(self._path, body, seconds, self._backoff)
         except BaseException as error:

@@ -14,6 +14,7 @@ from typing import TypedDict
 from urllib.parse import urlsplit
 
 from ._errors import ConfigError, UnavailableError
+from ._proxy import proxy_of
 from ._records import check_names, seconds_of
 from ._threads import spare_loop
 
@@ -31,7 +32,7 @@ class ClientOptions(TypedDict, total=False):
     ca: str | os.PathLike[str] | ssl.SSLContext | None
     """The file of a private CA, or a whole TLS context, which may have a client certificate."""
     timeout: float | timedelta
-    """How long a call is retried. The default is 30 seconds."""
+    """How long a call may take, with its retries. The default is 30 seconds."""
 
 
 class Settings:
@@ -42,6 +43,7 @@ class Settings:
         self.timeout = seconds_of("timeout", options.get("timeout", _TIMEOUT))
         if not self.urls or not self.timeout:
             raise ConfigError("a client needs at least one URL, and a timeout above 0")
+        self.proxies = {one: proxy_of(one) for one in self.urls}  # macOS forbids it after a fork.
         self.have_worked = False  # A request has succeeded, so the URLs are probably right.
         self.loop: asyncio.AbstractEventLoop | None = None  # that of AsyncClient's latest call
         self._ca = _read_ca(options.get("ca"))
@@ -58,7 +60,10 @@ class Settings:
         """Each process makes its own context, because gevent may replace `ssl` after a fork."""
         if isinstance(self._ca, ssl.SSLContext):
             return self._ca
-        return ssl.create_default_context(cadata=self._ca)
+        context = ssl.create_default_context(cadata=self._ca)
+        # Unlike OpenSSL and Node.js, Python would refuse the CA that `openssl req -x509` makes.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        return context
 
     def fetch_token(self) -> str:
         """Returns the value of the header Authorization, and calls the callback if it must."""

@@ -10,6 +10,7 @@ from typing import Self
 from urllib.parse import urlencode
 
 from ._errors import ChronosError, ConfigError, InvalidError
+from ._proxy import direct_urls
 from ._records import Duration, Json, duration_text, milliseconds_of
 from ._runs import Workflows
 from ._sync import Client
@@ -56,6 +57,7 @@ class Server:
                 raise
         self.bootstrap, self.url = addresses_found
         """The address for Kafka clients, and the URL for `Client` and `AsyncClient`."""
+        direct_urls.add(self.url)
         self.client = Client(self.url)
 
     def advance(self, by: Duration, *, drain: Workflows | None = None) -> None:
@@ -103,6 +105,7 @@ class Server:
 
     def close(self) -> None:
         self.client.close()
+        direct_urls.discard(self.url)
         self._stop()
 
     def __enter__(self) -> Self:
