@@ -1,7 +1,6 @@
 package groups
 
 import (
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -14,12 +13,11 @@ import (
 
 // env holds the dependencies that all groups of a coordinator share. Open sets them.
 type env struct {
-	o                *Options
-	log              *zap.Logger
-	count            *counters
-	newMemberID      func(prefix string) string
-	shareGroupAdded  task.Signal // see Coordinator.ShareGroupAdded
-	hasHadShareGroup atomic.Bool
+	o               *Options
+	log             *zap.Logger
+	count           *counters
+	newMemberID     func(prefix string) string
+	shareGroupAdded task.Signal // see Coordinator.ShareGroupAdded
 }
 
 // group holds everything that the coordinator keeps under one group ID: the committed offsets, and

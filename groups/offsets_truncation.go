@@ -1,7 +1,8 @@
 package groups
 
 import (
-	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"math"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -31,7 +32,7 @@ func (g *group) fetched(k topicPartition, c *committed) FetchedOffset {
 	f := FetchedOffset{
 		Partition: k.partition, Offset: c.offset, LeaderEpoch: c.leaderEpoch, Metadata: c.metadata,
 	}
-	if g.shares != nil && len(f.Metadata) > deadletter.SmallBytesMax {
+	if g.shares != nil && len(f.Metadata) > math.MaxInt16 {
 		f.Metadata = "" // Not every version of the response can encode it, and no client needs it.
 	}
 	resume := g.env.o.Truncations().ResumeOffset(k.topic, k.partition, batch.Offset(c.offset), c.at)

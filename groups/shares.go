@@ -48,7 +48,7 @@ func (c *Coordinator) sharesOf(fx *effects, g *group, id string) (*group, error)
 		return nil, asMemoryError(ErrGroupMaxSizeReached, err)
 	}
 	g.shares, g.protocolType = share.NewGroup(id), shareType
-	g.env.addShareGroup()
+	g.env.shareGroupAdded.Notify()
 	return g, nil
 }
 
@@ -228,15 +228,14 @@ func (g *group) sharesLoaded(fx *effects) {
 	if g.shares == nil {
 		return
 	}
-	o := g.env.o.ShareOf(g.id)
-	g.shares.Loaded(fx.Now, o)
+	g.shares.Loaded(fx.Now, g.env.o.ShareOf(g.id))
 	if g.shares.IsRemovable() {
 		g.shares = nil
 		return
 	}
 	g.protocolType = shareType
-	g.shares.ResumeRate(g.env.moment(fx), o)
+	g.shares.ResumeRate(g.env.moment(fx))
 	g.forgetDeletedShares(fx)
 	g.storeShares(fx, g.shares.Migrate(g.env.o.Topics()), func(*effects, error) {})
-	g.env.addShareGroup()
+	g.env.shareGroupAdded.Notify()
 }

@@ -53,14 +53,6 @@ func (c *Coordinator) ConfirmedShareOverviews(
 // supports one receiver.
 func (c *Coordinator) ShareGroupAdded() <-chan struct{} { return c.env.shareGroupAdded }
 
-// HasHadShareGroup reports whether this node has created or loaded a share group since its start.
-func (c *Coordinator) HasHadShareGroup() bool { return c.env.hasHadShareGroup.Load() }
-
-func (e *env) addShareGroup() {
-	e.hasHadShareGroup.Store(true)
-	e.shareGroupAdded.Notify()
-}
-
 // AssignIdleShareMembers calls share.Group.AssignIdle. Members learn the result from their
 // heartbeats.
 func (c *Coordinator) AssignIdleShareMembers(

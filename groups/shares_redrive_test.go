@@ -88,7 +88,7 @@ func TestProgressThatIsLongerThanAKafkaStringSurvivesARestart(t *testing.T) {
 			sparse = append(sparse, deadletter.Range(10+2*i, 11+2*i))
 		}
 		done := deadletter.Union(sparse...)
-		wantErr(w.T, w.changeRedrives(deadletter.Change{Done: done, MayBeLarge: true}).Get(), nil)
+		wantErr(w.T, w.changeRedrives(deadletter.Change{Done: done}).Get(), nil)
 		w.Restart()
 		all, err := w.C.Redrives("g", "orders", TopicID(ordersAt(0).Topic))
 		if err != nil || fmt.Sprint(all[0].Done) != fmt.Sprint(done) {

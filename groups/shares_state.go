@@ -40,7 +40,7 @@ func (c *Coordinator) ExchangeShares(
 		}
 		isFull := fx.Grow(g, memory.Usage{Retained: g.shares.Growth(q)}) != nil
 		resp, writes := g.shares.Exchange(q, g.env.moment(fx), newToken, isFull)
-		if g.shares.NeedsStartBound(q) && c.o.ShareOf(groupID).StoresStartBound {
+		if g.shares.NeedsStartBound(q) {
 			writes = append(writes, g.shares.SaveStartBound())
 		}
 		g.storeShares(fx, writes, func(fx *effects, err error) {

@@ -231,10 +231,6 @@ func TestApplyResetsWhatTheFileLeavesOut(t *testing.T) {
 	const urgent = "{name: urgent, group: mails, concurrency: 3}]"
 	d.apply(0, "topics: [{name: t, config: {segment.ms: 1d}}]\n"+
 		"queues: [{name: mails, rate: 5/s, attempts: 50, no-burst: yes}, "+urgent, "", "no-burst: true")
-	d.apply(0, "queues: [{name: old, replace-jobs: true}]", "", "")
-	if out := d.apply(0, "queues: [old]", "", ""); strings.Contains(out, "replace") {
-		t.Errorf("apply asks for a key that has no effect:\n%s", out)
-	}
 	d.expect(0, "queue pause mails", "")
 	d.apply(0, "queues: [mails]", "--reset", "no changes") // The group has another queue.
 	d.apply(0, "topics: [mails, dlq.mails]", "--reset", "no changes")

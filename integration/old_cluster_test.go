@@ -1,11 +1,9 @@
 package integration
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +11,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 var oldBrokersCommit = flag.String("oldbrokers.commit", "",
@@ -115,15 +112,7 @@ func (k *oldCluster) checkContents(version archivetest.Version) {
 	k.resume()
 	k.await("the records of the paused topic are delivered", k.verify)
 	if version.HasCutoffs() {
-		cluster := struct {
-			Level int `json:"feature_level"`
-		}{metadata.FeatureLevel}
-		if len(k.Brokers) > 1 {
-			k.await("the level is known", func(ctx context.Context) error {
-				return k.callHTTP(ctx, http.MethodGet, "/v1/cluster", &cluster)
-			})
-		}
-		checkCutoffs(cutoffsOperator(k.t, k.Cluster), cluster.Level)
+		checkCutoffs(cutoffsOperator(k.t, k.Cluster))
 	}
 	for _, s := range k.Brokers {
 		s.Stop()

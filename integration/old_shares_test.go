@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -101,7 +102,7 @@ func checkOldShares(t *testing.T, file string, hasIndex bool) {
 	q.expect("the remaining records", q.newMember("m").acquire(9), "0-0#2 3-3#2 4-4#1")
 	q.wantDeadLetters("2:" + rejectedAt(2))
 	if version.HasCutoffs() {
-		checkCutoffs(cutoffsOperator(t, &harness.Cluster{Brokers: []*harness.Server{s}}), metadata.FeatureLevel)
+		checkCutoffs(cutoffsOperator(t, &harness.Cluster{Brokers: []*harness.Server{s}}))
 	}
 	s.Stop()
 	archivetest.ExpectRaised(t, dir)
@@ -202,7 +203,7 @@ func checkStoredCutoffs(t *testing.T, dir string) {
 	}
 }
 
-func checkCutoffs(d *shareOperator, level int) {
+func checkCutoffs(d *shareOperator) {
 	finish := func(d *shareOperator, want ...string) {
 		d.t.Helper()
 		d.work("cat; echo", want...)
@@ -211,13 +212,17 @@ func checkCutoffs(d *shareOperator, level int) {
 	later := *d
 	later.group = "later"
 	later.configure("share.auto.offset.reset=earliest")
-	live := []string{"aborted", "dead", "kept", "moved", "prefix-2", "replaced", "reused"}
-	if level < metadata.FeatureEndedJobs.Level { // A new group then replays every record.
-		live = append(live, oldVoidJobs...)
-	}
-	finish(&later, live...)
+	finish(&later, "aborted", "dead", "kept", "moved", "prefix-2", "replaced", "reused")
 
 	d.schedule(1, "kept", "kept-anew") // The topic still replaces jobs.
 	d.must(d.redrive()...)
 	finish(d, "aborted", "dead", "kept-anew", "moved", "prefix-2", "replaced", "reused")
+
+	// The topic has the stored config chronos.schedule.replace.jobs, which blocks nothing and causes no warning.
+	d.must("topic", "alter", d.topic, "--config", "segment.ms=86400000")
+	apply := d.command("apply", "--dry-run", "-f", "-")
+	apply.Stdin = strings.NewReader("queues: [" + d.topic + "]")
+	if out, err := apply.CombinedOutput(); err != nil || strings.Contains(string(out), "replace") {
+		d.t.Errorf("apply names a config that has no effect, or fails: %v\n%s", err, out)
+	}
 }

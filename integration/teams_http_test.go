@@ -202,7 +202,7 @@ func (x teams) testRefusedQueues() {
 	const declare = `POST /v1/queues {"name":"small.old","partitions":1}`
 	x.expect("small", declare, 200, "")
 	const update = `POST /v1/queues {"name":"small.old","update":true,`
-	x.expect("small", update+`"attempts":3,"replace_jobs":true}`, 200, `"action":"change"`)
+	x.expect("small", update+`"attempts":3}`, 200, `"action":"change"`)
 	x.expect("billing", update+`"attempts":4}`, 403, "")
 	x.run("admin", "quota set --user small --mutation-rate 0.001")
 	// Its dead-letter topic uses up the quota, which must not leave half a queue.

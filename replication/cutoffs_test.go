@@ -43,11 +43,13 @@ func startQueued(t *testing.T, partitions int32) *node {
 }
 
 // setFloor does what the share groups' keeper does in three rounds. floor gets the log's end.
+// Retention has deleted the records below the floor, so that no replay needs them.
 func (n *node) setFloor(floor func(end batch.Offset) batch.Offset) {
 	for range 3 {
 		for i := range n.topic.Partitions {
 			if p := n.at(int32(i)); p.Schedule() != nil {
-				p.Schedule().BeginFloor()(timer.Floor{Offset: floor(p.LogEnd()), PinMs: pinMs})
+				at := floor(p.LogEnd())
+				p.Schedule().BeginFloor()(timer.Floor{Offset: at, PinMs: pinMs, Replays: timer.Replays{LogStart: at}})
 			}
 		}
 	}

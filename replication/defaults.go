@@ -31,8 +31,6 @@ func (m *Manager) ConfigOf(t *metadata.Topic) metadata.TopicConfig {
 	if t.Restore != nil {
 		c.HeldAt = t.Restore.TakenAt
 	}
-	c.RemembersJobs = m.store.Image().Supports(metadata.FeatureEndedJobs)
-	c.ReplacesJobs = c.ReplacesJobs || c.RemembersJobs
 	c.Remote.Generation = t.RemoteGeneration
 	if c.Remote.IsEnabled {
 		c.Remote.Area = metadata.RemoteArea(m.store.Image().ClusterID(), t)

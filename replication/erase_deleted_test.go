@@ -8,8 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/space"
-	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -148,18 +146,4 @@ func TestAnErasureWaitsUntilItsCopyFits(t *testing.T) {
 	n.tendSoon()
 	n.wantOnDisk(customers, customers[1:]...)
 	n.noError(n.CleanupProblem())
-}
-
-func TestBelowLevel7TheJournalIsErasedBeforeARewrite(t *testing.T) {
-	for _, isAtLevel7 := range []bool{false, true} {
-		n := startNode(t)
-		n.node.Supports = func(metadata.Feature) bool { return isAtLevel7 }
-		n.putCustomers()
-		n.deleteBelow(1, 1)
-		n.tendSoon()
-		files := filesWith(n.fs, "/data/"+datadir.Journal, customers[4])
-		if n.rewrites() != 1 || len(files) > 0 != isAtLevel7 {
-			t.Errorf("level 7: %v; after %d rewrites, a kept record is in %q", isAtLevel7, n.rewrites(), files)
-		}
-	}
 }

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -29,7 +28,6 @@ type eraser struct {
 	m       *Manager
 	tasks   *task.Group
 	problem atomic.Pointer[error]
-	journal lockorder.Mutex[lockorder.JournalErasure]
 	deleted []*metadata.Topic // the topics that were not purged yet at the previous run
 	runs    int               // those that have erased in the index
 }
@@ -51,7 +49,7 @@ func startEraser(m *Manager) *eraser {
 
 func (e *eraser) erase(ctx context.Context) error {
 	m, image := e.m, e.m.store.Image()
-	err := errors.Join(m.forgetDeadLogs(), e.eraseJournal())
+	err := errors.Join(m.forgetDeadLogs(), m.committer.EraseJournal())
 	if m.reserve.Level() == space.Ample { // A compaction needs space, and health asks for it.
 		// The first run leaves the larger erasure to the second, because a start has enough to do.
 		indexErr := m.index.Erase(ctx, usedNumbers(image), e.runs%eraseAllEvery == 1)
@@ -71,20 +69,6 @@ func (e *eraser) erase(ctx context.Context) error {
 	e.deleted = image.Deleted()
 	e.problem.Store(&problem)
 	return err
-}
-
-func (e *eraser) eraseJournal() error {
-	e.journal.Lock()
-	defer e.journal.Unlock()
-	return e.m.committer.EraseJournal()
-}
-
-// beforeErasingHeads is upkeep.CleanerOptions.BeforeErasure.
-func (m *Manager) beforeErasingHeads() error {
-	if m.node.Supports(metadata.FeatureErasedHeads) {
-		return nil
-	}
-	return m.eraser.eraseJournal()
 }
 
 // usedNumbers returns the numbers of all partitions and that of the next one, in ascending order.

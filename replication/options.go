@@ -90,7 +90,7 @@ type Options struct {
 	// which crash recovery must read. Above it, the logs with the longest tails are checkpointed. With
 	// many busy partitions, the total can reach four times the target. The default is 1 GiB.
 	TailBytesMax int64
-	// ServesQueues means that the owner will attach share groups to Manager.Queues. The transactions
+	// ServesQueues means that the owner will serve share groups from Manager.Queues. The transactions
 	// that are completed before that must reach their jobs too.
 	ServesQueues bool
 	// OpenCatchUpMax limits the records that Open replays into the schedule index; default 32,768.

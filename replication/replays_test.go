@@ -15,7 +15,7 @@ func (n *node) setReplays(logStart batch.Offset) {
 	for range 3 {
 		for i := range n.topic.Partitions {
 			if p := n.at(int32(i)); p.Schedule() != nil {
-				replays := &timer.Replays{LogStart: logStart}
+				replays := timer.Replays{LogStart: logStart}
 				p.Schedule().BeginFloor()(timer.Floor{Offset: timer.NoFloor, PinMs: pinMs, Replays: replays})
 			}
 		}
@@ -149,4 +149,15 @@ func TestAnIdlePartitionDropsItsTrailOnceTheForgottenJobsAreDeleted(t *testing.T
 			t.Errorf("%d partitions: the staging log still has %q, %v", partitions, page.Cancelled, err)
 		}
 	}
+}
+
+func TestCleaningKeepsAllRowsBeforeTheFirstFloor(t *testing.T) {
+	n := startQueued(t, 1)
+	n.sendAcked(0, "a", dueNow, scheduleID)
+	n.sendAcked(0, "", cancel)
+	for range 2 {
+		n.restart()
+		n.cleanAfter(func() {})
+	}
+	n.wantVoid("a")
 }

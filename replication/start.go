@@ -150,7 +150,6 @@ func (m *Manager) open(ctx context.Context) (err error) {
 		Clock: m.o.Clock, FS: m.o.FS, DataDir: m.o.DataDir, Schedules: m.node.Schedules,
 		Partitions: m.partitions, KnowsConfigs: m.knowsConfigs, Interval: m.o.CompactionInterval,
 		MapBytes: m.o.CompactionMapBytes, BytesPerSecond: m.o.CompactionBytesPerSecond,
-		BeforeErasure: m.beforeErasingHeads,
 	})
 	m.incoming = m.newIntakeDisk()
 	if m.broker != nil {
@@ -280,8 +279,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		RequestHoldCheck: m.holdChecker.Request,
 		CommitOnce:       m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, Jobs: task.NewGroup(),
-		Queues:   partition.NewQueues(m.o.ServesQueues),
-		Supports: func(f metadata.Feature) bool { return m.store.Image().Supports(f) },
+		Queues: partition.NewQueues(m.o.ServesQueues),
 	}
 }
 

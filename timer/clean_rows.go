@@ -35,8 +35,8 @@ func (n *rowNeeds) has(r *index.Row) bool {
 	switch {
 	case r.ID == staging.MarkRow, r.PinnedAt != 0 && int64(n.Settled.At-r.PinnedAt) <= n.PinMs:
 		return true
-	case n.Replays == nil: // Only the present groups count. Before the first query, that keeps all.
-		return r.At >= n.Settled.Staging
+	case !n.IsKnown: // Nothing says yet which jobs are needed.
+		return true
 	case r.Completed != nil && entry.BlockEnd(r.ID) > n.Replays.LogStart:
 		return true
 	}
@@ -48,7 +48,7 @@ func (n *rowNeeds) has(r *index.Row) bool {
 // The row is kept until retention has passed them.
 func (n *rowNeeds) bound(r *index.Row) {
 	last := r.LastCutoff()
-	if n.Replays != nil && r.KeptFor.Compare(last) < 0 && last.Offset <= n.dueNowFrom {
+	if n.IsKnown && r.KeptFor.Compare(last) < 0 && last.Offset <= n.dueNowFrom {
 		r.KeptFor, r.KeptTo = last, n.partitionEnd
 	}
 }

@@ -183,9 +183,7 @@ func (s *Schedule) BeginFloor() (finish func(Floor)) {
 	s.readRows(false)
 	return func(f Floor) {
 		mark, isKnown := s.rows.mark() // This precedes the moment; see HasMarkedSince.
-		if f.Replays != nil {
-			f.Replays = &Replays{LogStart: f.Replays.LogStart, MarkedTo: mark.End}
-		}
+		f.Replays.MarkedTo = mark.End
 		now := jobfloor.Moment{Staging: Offset(s.dueNowFrom.Load())}
 		now.PartitionLog, now.StagingEnd, now.At = s.partitionLog.End(), s.stagingLog.End(), s.wall()
 		if isIdle := s.jobFloor.FinishQuery(term, f, now, !s.o.ClockTrusted()); !isIdle || !isKnown {

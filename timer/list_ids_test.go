@@ -35,7 +35,7 @@ func TestAListingHasEveryIDThatALookupFinds(t *testing.T) {
 	if _, err := w.listIDs(0, staging.MaxOffset); !errors.Is(err, ErrUnlistable) {
 		t.Errorf("before the floor is known, the error is %v", err)
 	}
-	w.s.BeginFloor()(Floor{Replays: &Replays{}})
+	w.s.BeginFloor()(Floor{})
 	w.stageWithID("job", 0)
 	w.stageWithID("pending", 60_000)
 	w.operate(staging.Command{Op: staging.OpPin, ID: []byte("dead"), Key: entry.Key{Due: 1}})

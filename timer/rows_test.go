@@ -34,7 +34,7 @@ func TestPinsTakeNoMemoryForEachDeadJob(t *testing.T) {
 		w.idle()
 	}
 	pin("dead")
-	w.s.BeginFloor()(Floor{Offset: NoFloor})
+	w.s.BeginFloor()(Floor{Offset: NoFloor, Replays: Replays{LogStart: NoFloor}})
 	// Only the summary gets these pins, because storing them would take seconds.
 	summary, sizes := w.s.rows.mu.ready, []int64{}
 	for i := range 1_200_000 {

@@ -97,28 +97,31 @@ func TestInterfacesAgreeOnUpdatingAQueue(t *testing.T) {
 		update("timeout", "2m", "group chronos.share.timeout.ms", "120000"),
 		update("lock", "5m", "group share.record.lock.duration.ms", "300000"),
 		update("dead-letter-retention", "forever", "dead_letter_topic retention.ms", "-1"),
-		update("replace-jobs", "true", "topic "+metadata.ConfigScheduleReplaceJobs, "true"),
 		keep, grow, shrink,
 	})
 }
 
-func TestInterfacesAgreeThatReplacementCannotBeTurnedOff(t *testing.T) {
+func TestInterfacesRefuseTheRemovedOptionsOfReplacement(t *testing.T) {
 	const config = metadata.ConfigScheduleReplaceJobs
-	refused := interfaceOutcome{refusal: "always replaces the earlier jobs"}
+	refused := interfaceOutcome{refusal: config + " cannot be set; remove it"}
 	compareInterfaces(t, []interfaceCase{
 		{
-			name:    "as the libraries of 0.6.0 send it",
-			command: "queue create NAME --replace-jobs --unique",
-			http:    `POST /v1/queues {"name":"NAME","replace_jobs":true,"unique":true}`,
-			apply:   "queues: [{name: NAME, replace_jobs: true, unique: true}]",
+			name: "flag", want: interfaceOutcome{refusal: "unknown flag --replace-jobs; remove it"},
+			command: "queue create NAME --replace-jobs",
 		},
 		{
-			name: "queue", want: refused,
-			command: "queue create NAME --replace-jobs=false",
-			http:    `POST /v1/queues {"name":"NAME","replace_jobs":false}`,
-			apply:   "queues: [{name: NAME, replace_jobs: false}]",
+			name: "field", want: interfaceOutcome{refusal: `"replace_jobs"; remove it`},
+			http: `POST /v1/queues {"name":"NAME","replace_jobs":true}`,
 		},
-		{name: "new topic", want: refused, command: "topic create NAME --config " + config + "=false"},
+		{
+			name: "key", want: interfaceOutcome{refusal: `stdin:1: unknown key "replace-jobs"; remove it`},
+			apply: "queues: [{name: NAME, replace-jobs: true}]",
+		},
+		{
+			name: "change", given: []string{"queue create NAME"}, want: interfaceOutcome{refusal: `"replace_jobs"; remove it`},
+			http: `POST /v1/queues/NAME/limits {"replace_jobs":true}`,
+		},
+		{name: "new topic", want: refused, command: "topic create NAME --config " + config + "=true"},
 		{
 			name: "topic", given: []string{"topic create NAME"}, want: refused,
 			command: "topic alter NAME --config " + config + "=FALSE",

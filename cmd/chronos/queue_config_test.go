@@ -34,7 +34,6 @@ var queueSettings = map[string]struct{ value, changes string }{
 	"no-burst":              {"true", "group rate.burst.enable=false"},
 	"unique":                {"true", "group unique.enable=true"},
 	"no-worker-warning":     {"true", "group worker.warning.enable=false"},
-	"replace-jobs":          {"true", "topic chronos.schedule.replace.jobs=true"},
 }
 
 func TestQueueConfigHasTheFlagsOfCreate(t *testing.T) {
@@ -132,11 +131,11 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 		`POST /v1/shares/NAME/reset {"topic":"NAME","to":"earliest"}`,
 	}
 	compareInterfaces(t, []interfaceCase{
-		change("--attempts 20 --replace-jobs --dead-letter-retention 1h",
-			`"attempts":20,"replace_jobs":true,"dead_letter_retention":"1h","priorities":null`,
+		change("--attempts 20 --partitions 3 --dead-letter-retention 1h",
+			`"attempts":20,"partitions":3,"dead_letter_retention":"1h","priorities":null`,
 			changes("dead_letter_topic retention.ms=3600000, dead_letter_topic retention.wait=false, "+
 				"group share.delivery.count.limit=20, "+
-				"group wide.bounds.enable=true, topic chronos.schedule.replace.jobs=true", "deletes the older dead jobs"), plain),
+				"group wide.bounds.enable=true, topic partitions=3", "overtake", "deletes the older dead jobs"), plain),
 		change("--attempts 4 --partitions 3 --dry-run", `"attempts":4,"partitions":3,"dry_run":true`,
 			changes("", "overtake"), plain),
 		change("--ordered=false --rate 0", `"ordered":false,"rate":0`,
@@ -160,11 +159,11 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 			changes("group retry.backoff.jitter=1.0", "retries at once"), plain+" --backoff 0"),
 		change("--attempts 4", `"attempts":4`, changes("group share.delivery.count.limit=4"), bare...),
 
-		queueChange(other, other+" --replace-jobs", `NAME/limits {"name":"NAME-a","replace_jobs":true}`,
-			changes("topic chronos.schedule.replace.jobs=true"), "queue create "+other),
+		queueChange(other, other+" --partitions 7", `NAME/limits {"name":"NAME-a","partitions":7}`,
+			changes("topic partitions=7", "overtake"), "queue create "+other),
 		queueChange(other, "NAME --attempts 4", `NAME/limits {"attempts":4}`,
 			changes("group share.delivery.count.limit=4"), "queue create "+other),
-		queueChange(other, "NAME --replace-jobs", `NAME/limits {"replace_jobs":true}`,
+		queueChange(other, "NAME --partitions 7", `NAME/limits {"partitions":7}`,
 			refuses("as in chronos queue config "+other), "queue create "+other),
 
 		change("--attempts 4", `"attempts":4`, refuses("there is no queue NAME")),
@@ -174,7 +173,7 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 		change("--dead-letter-retention 1h", `"dead_letter_retention":"1h"`, refuses("no dead-letter topic"), bare...),
 		change("--attempts 4 --partitions 1", `"attempts":4,"partitions":1`, refuses("cannot lose partitions"), plain),
 		change("--attempts 4 --replicas 3", `"attempts":4,"replicas":3`, refuses("chronos topic replicas NAME 3"), plain),
-		change("--attempts 101 --replace-jobs", `"attempts":101,"replace_jobs":true`, refuses("in that range"), plain),
+		change("--attempts 101 --partitions 3", `"attempts":101,"partitions":3`, refuses("in that range"), plain),
 		change("--rate fast", `"rate":"fast"`, refuses("such as 100/s"), plain),
 		change("--backoff 2m --backoff-max 1m", `"backoff":"2m","backoff_max":"1m"`, refuses("is longer than"), plain),
 		change("--attempts 4 --config share.delivery.count.limit=5", "", refuses("run two commands"), plain),
@@ -215,7 +214,7 @@ func TestQueueConfig(t *testing.T) {
 		`POST /v1/shares/mails/limits {"partitions":1}`,
 		`POST /v1/queues/mails/limits {"attempts":101}`,
 		`POST /v1/queues/Foreign/limits {"attempts":4}`,
-		`POST /v1/queues/mails/limits {"name":"Foreign","replace_jobs":true}`,
+		`POST /v1/queues/mails/limits {"name":"Foreign","partitions":7}`,
 	)
 	s.golden("queue_config.txt")
 }
@@ -229,7 +228,6 @@ func TestChangingAQueueOnAnotherTeamsTopic(t *testing.T) {
 		{"billing", "queue create billing.events --partitions 1", ""},
 		{"shipping", "queue create" + queue, ""},
 		{"shipping", "queue config" + queue + " --attempts 4 --dead-letter-retention 1d", "attempts=4 (was 10)"},
-		{"shipping", "!queue config" + queue + " --attempts 5 --replace-jobs", "nothing was changed"},
 		{"shipping", "!queue config" + queue + " --attempts 5 --partitions 2", "nothing was changed"},
 		{"shipping", "!queue config billing.events --attempts 5", "nothing was changed"},
 		{"shipping", "queue config" + queue + " --attempts 4", "unchanged"},

@@ -32,8 +32,8 @@ func TestServeHelpGroupsEveryFlag(t *testing.T) {
 func TestUnrelatedNamesGetNoSuggestion(t *testing.T) {
 	for line, want := range map[string]string{
 		"migrate":                  `unknown command "migrate"; see chronos --help`,
-		"--version":                "unknown flag --version; see --help",
-		"consume orders --group g": "unknown flag --group; see --help",
+		"--version":                "unknown flag --version; remove it, or see --help",
+		"consume orders --group g": "unknown flag --group; remove it, or see --help",
 		"serve --log-format=xml":   `--log-format "xml": want one of auto, console, json`,
 		"serve --config=unread.yml": "unknown environment variable CHRONOS_COLOUR; unset it, or see chronos serve --help. " +
 			"The server takes every variable that begins with CHRONOS_ for its own, so rename it if it is your application's",

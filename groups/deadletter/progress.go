@@ -22,12 +22,10 @@ import (
 const (
 	// ClaimLifetime is longer than a request can take. After it, a claim's redrive has stopped.
 	ClaimLifetime = 30 * time.Second
-	// SmallBytesMax is the size of an offset's metadata in the old versions of Kafka's protocol.
-	// Selective changes stop at selectiveBytesMax, so that a redrive of all dead letters always has
-	// room, and closes the gaps.
-	SmallBytesMax, selectiveBytesMax = math.MaxInt16, 24_000
-	// largeFactor multiplies both for Change.MayBeLarge. The result fits into one append.
-	largeFactor = 128
+	// progressBytesMax bounds an encoded Progress, so that it fits into one append. Selective changes
+	// stop at selectiveBytesMax, so that a redrive of all dead letters always has room, and closes the
+	// gaps.
+	progressBytesMax, selectiveBytesMax = 128 * math.MaxInt16, 128 * 24_000
 	// progressVersion is the first number of an encoded Progress.
 	progressVersion = 0
 )
@@ -73,8 +71,6 @@ type Change struct {
 	Release int64   `json:"Release"` // the ID of a claim that has ended, or 0
 	// Drop is like Done, but fails with ErrDone or ErrClaimed.
 	Drop Offsets `json:"Drop"`
-	// MayBeLarge allows a result of more than SmallBytesMax. The coordinator's broker sets it.
-	MayBeLarge bool `json:"-"`
 }
 
 // Apply returns the progress after a change. It does not modify p.
@@ -100,10 +96,7 @@ func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
 	// A change that ends a claim only moves its offsets to Done, so it always fits.
 	limit := selectiveBytesMax
 	if c.Release != 0 || c.Claim != nil && !c.Claim.IsSelective {
-		limit = SmallBytesMax
-	}
-	if c.MayBeLarge {
-		limit *= largeFactor
+		limit = progressBytesMax
 	}
 	if _, after := next.Stored(); len(after) > limit {
 		if _, before := p.Stored(); len(after) > len(before) {

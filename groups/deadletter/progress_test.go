@@ -181,10 +181,7 @@ func TestALargeProgressHoldsEveryOtherOfTwoMillionDeadLetters(t *testing.T) {
 		each = append(each, Range(at, at+1))
 	}
 	every := Union(each...)
-	if _, err := (Progress{}).Apply(&Change{Done: every}, 1); !errors.Is(err, ErrFragmented) {
-		t.Errorf("a small progress returns %v", err)
-	}
-	p, err := Progress{}.Apply(&Change{Done: every, MayBeLarge: true}, 1)
+	p, err := Progress{}.Apply(&Change{Done: every}, 1)
 	read, unreadable := ReadProgress(p.Stored())
 	if left := read.Done.Missing(0, 2_000_000); err != nil || unreadable != nil || left != 1_000_000 {
 		t.Errorf("%d dead letters are left: %v, %v", left, err, unreadable)
@@ -195,14 +192,16 @@ func TestFullProgressLeavesRoomForARedriveOfAll(t *testing.T) {
 	var p Progress
 	var err error
 	end := batch.Offset(1 << 40)
-	for ; err == nil; end += 100_000 {
-		var some []batch.Offset
-		for i := range batch.Offset(100) {
-			some = append(some, end+i*1000)
+	for step := batch.Offset(1 << 18); step >= 64; step /= 4 { // Each step fills the rest that the last has left.
+		for err = nil; err == nil; end += step * 1000 {
+			some := make([]Offsets, step)
+			for i := range step {
+				some[i] = Range(end+i*1000, end+i*1000+1)
+			}
+			p, err = p.Apply(&Change{Done: Union(some...)}, 1)
 		}
-		p, err = p.Apply(&Change{Done: offsetsOf(some...)}, 1)
 	}
-	if ranges := p.Done.Len(); !errors.Is(err, ErrFragmented) || ranges < 5900 {
+	if ranges := p.Done.Len(); !errors.Is(err, ErrFragmented) || ranges < 128*5900 {
 		t.Fatalf("%v after %d ranges", err, ranges)
 	}
 	claim := Claim{ID: math.MaxInt64, Offsets: Range(0, end), At: 1 << 41, DedupMs: 1 << 40}

@@ -116,7 +116,6 @@ type Call struct {
 
 	timeLimit          time.Duration // Settings.TimeLimit
 	isQueue            bool          // Settings.IsQueue
-	hasLongDelays      bool          // Settings.HasLongDelays
 	hasSuspect         bool          // Leased.IsSuspect, after Acquire
 	g                  *group
 	session            *session
@@ -198,7 +197,6 @@ func (d *Dispatcher) newCall(r *Request) *Call {
 		Lock: settings.Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
 		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize, isExact: settings.IsExact,
 		isRenewal: r.MayRenew, timeLimit: settings.TimeLimit, isQueue: settings.IsQueue,
-		hasLongDelays: settings.HasLongDelays,
 	}
 	if c.authorize == nil {
 		c.authorize = func(share.Partition) error { return nil }

@@ -155,7 +155,6 @@ func (w *harness) openCoordinator() {
 		ShareOf: func(string) share.Options {
 			return share.Options{
 				SessionTimeout: cmp.Or(time.Duration(w.sessionTimeout.Load()), 1000*time.Hour), MaxSize: 1,
-				StoresStartBound: true,
 			}
 		},
 	}))

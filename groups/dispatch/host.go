@@ -143,7 +143,6 @@ type Settings struct {
 	IsPaused       bool // members get no records
 	IsExact        bool // overrides Limits.IsExact
 	IsQueue        bool // the group is a job queue, and so keeps the locks of Kafka workers
-	HasLongDelays  bool // see share.LeaseStatus
 	// DeadLetterTopic receives the dead letters if WritesDeadLetters is set.
 	DeadLetterTopic string
 	// StallsRuns replaces the dead letters with calls of Options.Stall.

@@ -12,8 +12,6 @@ func (c *Call) LeaseStatus() (status share.LeaseStatus) {
 	g, s := c.g, c.session
 	g.mu.Lock()
 	defer g.unlock()
-	// A worker takes its absence for an old feature level, also when its session has just ended.
-	status.HasLongDelays = c.hasLongDelays
 	if s.isEnded || !s.owner.IsLease() {
 		return status
 	}

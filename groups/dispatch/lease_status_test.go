@@ -134,16 +134,3 @@ func TestAnInheritedLockThatWasNeverRenewedCostsNoAttempt(t *testing.T) {
 		})
 	}
 }
-
-func TestAFetchWhoseSessionEndsStillOffersLongDelays(t *testing.T) {
-	s := defaults()
-	s.HasLongDelays = true
-	withHarness(t, s, func(w *harness) {
-		parked, at := w.leaseHolder().park(exactly(1))
-		w.member("m", w.nodes[0]).do(request{limits: exactly(1)}) // A new session replaces the old one.
-		w.advance(time.Second)
-		if at.IsZero() || !parked.lease.HasLongDelays {
-			t.Errorf("the response at %v is %+v", at, parked)
-		}
-	})
-}

@@ -26,7 +26,7 @@ type scheduleIDs struct {
 	tidiedAgain  []string
 	claims       []batch.Offset
 	confirmation *confirmation
-	completed    map[batch.Offset]bool // nil stands for feature level 6
+	completed    map[batch.Offset]bool
 	sparesBelow  batch.Offset
 }
 
@@ -78,16 +78,24 @@ func (l *leaderLog) Find(_ context.Context, ids [][]byte, from batch.Offset) (fo
 }
 
 func (l *leaderLog) Complete(first, last batch.Offset) (mustStore bool) {
-	l.p.withIDs(func(ids *scheduleIDs) {
-		for mustStore = ids.completed != nil; mustStore && first <= last; first++ {
+	l.p.complete(first, last)
+	return true
+}
+
+// complete notes that some group has accepted records.
+func (p *partition) complete(first, last batch.Offset) {
+	p.withIDs(func(ids *scheduleIDs) {
+		if ids.completed == nil {
+			ids.completed = map[batch.Offset]bool{}
+		}
+		for ; first <= last; first++ {
 			ids.completed[first] = true
 		}
 	})
-	return mustStore
 }
 
 func (l *leaderLog) IsCompleted(offset batch.Offset) (is bool, _ error) {
-	l.p.withIDs(func(ids *scheduleIDs) { is = ids.completed == nil || ids.completed[offset] })
+	l.p.withIDs(func(ids *scheduleIDs) { is = ids.completed[offset] })
 	return is, nil
 }
 
@@ -197,6 +205,7 @@ func (w *harness) startLater() {
 func replayUnique(w *harness) *member {
 	p := w.parts[0]
 	p.deliver(named("aa")...)
+	p.complete(0, 1)
 	p.void("a", true)
 	p.deliver(named("aa")...)
 	w.startLater()
@@ -246,12 +255,25 @@ func TestAGroupObeysOnlyTheCutoffsAfterItsBaseline(t *testing.T) {
 		withHarness(t, defaults(), func(w *harness) {
 			p := w.parts[0]
 			p.deliver(named("abc")...)
+			p.complete(0, 2)
 			p.void("a", cancels)
 			w.startLater()
 			p.deliver(named("d")...)
 			p.void("b", cancels) // No leader has claimed the partition yet.
 			m := w.member("later", w.nodes[0])
 			m.receive("0-0:1 2-3:1")
+		})
+	}
+}
+
+func TestALaterGroupLeavesOutAVoidJobThatNoGroupHasCompleted(t *testing.T) {
+	for _, cancels := range []bool{true, false} {
+		withHarness(t, defaults(), func(w *harness) {
+			p := w.parts[0]
+			p.deliver(named("ab")...)
+			p.void("a", cancels)
+			w.startLater()
+			w.member("later", w.nodes[0]).receive("1-1:1")
 		})
 	}
 }

@@ -34,9 +34,6 @@ type Ack struct {
 // default limit of a scheduled record's delay.
 const FailureBytesMax, RetryAfterMax = 2048, 3650 * 24 * time.Hour
 
-// RetryAfterShort is the longest Failure.RetryAfter that the brokers of every release honour.
-const RetryAfterShort = 24 * time.Hour
-
 // Failure is a member's explanation of a failed attempt. Kafka's protocol has no field for it, so
 // only the workers of the chronos command send it, as a tagged field.
 type Failure struct {

@@ -17,7 +17,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -87,7 +86,7 @@ func (n *Node) sweep(ctx context.Context, c JobCancellation) (found []GroupCance
 	// A claim would store the start offset. The monitor does that soon if there is a backlog.
 	busy = slices.DeleteFunc(busy, func(p busyPartition) bool { return !c.Tidies && p.IsUnfetched })
 	sums, err := n.cancelAtLeaders(ctx, busy, cancelRequest{
-		Cancellations: []cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: !c.Tidies,
+		Cancellations: []cancellation{{ID: c.ID}}, IsDryRun: !c.Tidies,
 		IsTidying: c.Tidies, IsPrefix: c.IsPrefix,
 	})
 	if err = cmp.Or(missed, err); err != nil && !c.Tidies {
@@ -202,15 +201,11 @@ type cancelRequest struct {
 
 type cancellation struct {
 	ID []byte `json:"ID"`
-	// Before is for leaders of version 0.6.0, which count only the jobs from before that time.
-	Before clock.UnixMs `json:"Before"`
 }
 
 // jobCounts is the only element of a leader's response.
 type jobCounts struct {
 	dispatch.Cancelled
-	// Unsearched is set if a leader of version 0.6.0 has not counted the end of a backlog.
-	Unsearched  int  `json:"Unsearched,omitempty"`
 	MayHaveDead bool `json:"MayHaveDead,omitempty"` // see GroupCancelled
 }
 
@@ -238,12 +233,7 @@ func (n *Node) cancelAtLeaders(
 	results, err := InParallel(targets, func(to target) ([]jobCounts, error) {
 		request := q
 		request.Partitions = byTarget[to]
-		counts, err := cancelCall.At(ctx, n, to.leader, "", &request)
-		if len(counts) > 0 && counts[0].Unsearched > 0 {
-			err = fmt.Errorf("%w: broker %d cannot search so long a backlog until it is upgraded",
-				ErrUnavailable, to.leader)
-		}
-		return counts, err
+		return cancelCall.At(ctx, n, to.leader, "", &request)
 	})
 	sums := map[string]jobCounts{}
 	for i, to := range targets {

@@ -57,11 +57,7 @@ type LetterUpkeep struct {
 func (n *Node) SetLetterUpkeep(u LetterUpkeep) { n.keeper.letters.Store(&u) }
 
 func (k *keeper) start() {
-	work, groups := k.n.o.Replicas.Queues(), k.n.o.Groups
-	isClustered := k.n.o.Replicas.Broker() != nil
-	work.Attach(func() bool {
-		return isClustered || !task.IsClosed(groups.Ready()) || groups.HasHadShareGroup()
-	})
+	work := k.n.o.Replicas.Queues()
 	for list, pause := range map[*partition.Worklist]time.Duration{
 		work.FirstFloors: firstFloorInterval, work.Floors: floorInterval,
 	} {
@@ -155,7 +151,7 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 
 // setFloor finishes a query, and lets the partition forget the jobs that no group needs.
 func (k *keeper) setFloor(p *partition.Partition, finish func(timer.Floor), f timer.Floor) {
-	f.Replays = p.Replays()
+	f.Replays.LogStart = p.LogStart()
 	finish(f)
 	if topic := k.n.o.Replicas.Image().Topic(p.Topic()); topic != nil {
 		_ = p.ForgetOldJobs(len(topic.Partitions)) // The next round tries again.

@@ -148,7 +148,6 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 		},
 		ReadsCommitted: c.ReadsCommitted, IsQueue: isQueue,
 		CopiesRecord: !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
-		HasLongDelays: n.o.Replicas.Image().Supports(metadata.FeatureLongJobs),
 	}
 }
 

@@ -10,13 +10,11 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
-	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // This file connects package pull to the coordinators and the leaders.
@@ -50,14 +48,6 @@ func (b pullBackend) Topics(
 // HasPriorities implements pull.Backend.
 func (b pullBackend) HasPriorities(group string) bool {
 	return len(b.n.config(group).Queue.Priorities) > 0
-}
-
-// CheckDelay implements pull.Backend.
-func (b pullBackend) CheckDelay(d time.Duration) error {
-	if d <= ledger.RetryAfterShort {
-		return nil
-	}
-	return b.n.o.Replicas.Image().Require(metadata.FeatureLongJobs)
 }
 
 // Leaders implements pull.Backend.

@@ -45,7 +45,6 @@ type trailRequest struct {
 	Query     *timer.TrailQuery `json:"Query,omitempty"`
 }
 
-// trailCall needs metadata.FeatureEndedJobs, without which no partition has a mark.
 var trailCall = Call[trailRequest, timer.TrailPage]{Name: "trail of ended jobs"}
 
 func (n *Node) handleTrail(

@@ -26,7 +26,7 @@ type holdsRequest struct {
 	Version metadata.Version `json:"Version"`
 	// ChecksPins asks for hold.HasUnpinned.
 	ChecksPins bool `json:"ChecksPins,omitempty"`
-	// Group, unless empty, leaves out all other groups. It needs metadata.FeatureWorkflows.
+	// Group, unless empty, leaves out all other groups.
 	Group string `json:"Group,omitempty"`
 }
 

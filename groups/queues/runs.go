@@ -35,7 +35,6 @@ type atHome[Q any] struct {
 	Q    Q               `json:"q"`
 }
 
-// These calls need metadata.FeatureWorkflows.
 var (
 	changeRunsCall = Call[atHome[[]run.Request], []run.Result]{Name: "change runs"}
 	getRunCall     = Call[atHome[run.Lookup], *run.Run]{Name: "get a run"}

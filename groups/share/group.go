@@ -39,8 +39,6 @@ type Options struct {
 	AssignsAll bool
 	// StartsAtEarliest is set if the reset policy is "earliest". See LeftStarts.
 	StartsAtEarliest bool
-	// StoresStartBound is set if the feature level allows SaveStartBound.
-	StoresStartBound bool
 }
 
 // DefaultOptions returns Kafka's defaults.

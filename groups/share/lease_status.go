@@ -19,8 +19,6 @@ type LeaseStatus struct {
 	// IsQueue means that the group sets the TimeLimit of an attempt, where 0 is no limit.
 	IsQueue   bool
 	TimeLimit time.Duration
-	// HasLongDelays means that no broker of the cluster shortens a worker's delay to a day.
-	HasLongDelays bool
 }
 
 // Lock names a locked record.

@@ -21,7 +21,7 @@ const (
 // Its values are 0 if there is no such job.
 type startBound struct {
 	current clock.UnixMs
-	written clock.UnixMs // what the group's record holds; always 0 below feature level 7
+	written clock.UnixMs // what the group's record holds
 	durable clock.UnixMs
 }
 
@@ -33,15 +33,14 @@ func (b *startBound) cover(start clock.UnixMs) {
 }
 
 // ResumeRate starts the rate limit of a loaded group, with a bucket that was empty at the bound.
-// A group that cannot store a bound keeps its one token. Otherwise it would start no job for as
-// long as its coordinator changes more often than the rate allows one.
-func (g *Group) ResumeRate(at consumer.Moment, o Options) {
+// A group that has had no jobs keeps its one token.
+func (g *Group) ResumeRate(at consumer.Moment) {
 	b, latest := &g.startBound, at.NowMs+aheadMs
 	switch {
 	case b.durable > 0:
 		b.current = min(b.durable, latest) // A clock that was far ahead must not stop the group.
-	case o.StoresStartBound && g.hasHadJobs():
-		b.current = latest // A coordinator below feature level 7 may just have started a job.
+	case g.hasHadJobs():
+		b.current = latest // An earlier version, which stored no bound, may just have started a job.
 	default:
 		return
 	}
@@ -64,7 +63,7 @@ func (g *Group) NeedsStartBound(q *Exchange) bool {
 	return q.Flow != nil && q.Flow.Rate > 0 && g.startBound.current != g.startBound.durable
 }
 
-// SaveStartBound returns the write that stores the bound. It needs Options.StoresStartBound.
+// SaveStartBound returns the write that stores the bound.
 func (g *Group) SaveStartBound() Write {
 	g.startBound.written, g.isStored = g.startBound.current, true
 	return Write{Records: []consumer.Record{g.groupRecord()}, startBound: g.startBound.current}

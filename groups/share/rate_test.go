@@ -13,7 +13,7 @@ import (
 type ratedGroup struct {
 	*fixture
 	rate          float64
-	isAtLevel6    bool
+	storesNoBound bool // as version 0.6.0
 	now, loadedAt time.Duration
 	serial        uint64
 	bounds        int // writes of the start bound
@@ -27,7 +27,7 @@ func (r *ratedGroup) at() consumer.Moment {
 
 func (r *ratedGroup) restart(t *testing.T) {
 	r.Group, r.loadedAt = replayed(t, compacted(r.log, len(r.log))), r.now
-	r.ResumeRate(r.at(), Options{StoresStartBound: !r.isAtLevel6})
+	r.ResumeRate(r.at())
 }
 
 // start reports whether the coordinator lets a job start.
@@ -38,7 +38,7 @@ func (r *ratedGroup) start() bool {
 		Flow:    &flow.Report{Rate: r.rate, Starts: 1},
 	}
 	a, writes := r.Exchange(q, r.at(), r.newToken, false)
-	if r.NeedsStartBound(q) && !r.isAtLevel6 {
+	if r.NeedsStartBound(q) && !r.storesNoBound {
 		writes, r.bounds = append(writes, r.SaveStartBound()), r.bounds+1
 	}
 	r.store(writes)
@@ -52,21 +52,19 @@ func TestARateHoldsThroughRestarts(t *testing.T) {
 	}
 	const m, s = time.Minute, time.Second
 	for name, c := range map[string]struct {
-		stepsAtLevel6 int
-		steps         []step
+		stepsWithoutBound int
+		steps             []step
 	}{
 		"a new queue":      {0, []step{{0, true, true}, {0, true, false}}},
-		"a new one at 6":   {2, []step{{0, true, true}, {0, false, false}}},
 		"many restarts":    {0, []step{{0, false, true}, {30 * m, true, false}, {59 * m, true, false}, {61 * m, true, true}}},
 		"an idle queue":    {0, []step{{0, false, true}, {600 * m, true, true}, {600 * m, true, false}}},
 		"a skewed clock":   {0, []step{{0, false, true}, {60*m + s/2, true, false}, {60*m + 3*s, false, true}}},
 		"a clock set back": {0, []step{{600 * m, false, true}, {0, true, false}, {61 * m, true, true}}},
-		"level 6":          {4, []step{{0, false, true}, {40 * m, true, true}, {80 * m, true, true}, {90 * m, false, false}}},
 		"an upgrade":       {1, []step{{0, false, true}, {m, true, false}, {50 * m, true, false}, {62 * m, true, true}}},
 	} {
 		r := &ratedGroup{fixture: newFixture(), rate: 1.0 / 3600}
 		for i, step := range c.steps {
-			r.now, r.isAtLevel6 = step.at, i < c.stepsAtLevel6
+			r.now, r.storesNoBound = step.at, i < c.stepsWithoutBound
 			if step.restarts {
 				r.restart(t)
 			}
@@ -90,7 +88,7 @@ func TestABusyGroupStoresOneStartBoundASecond(t *testing.T) {
 }
 
 func TestAStartBoundIsWrittenUntilItIsDurable(t *testing.T) {
-	r := &ratedGroup{fixture: newFixture(), rate: 1, isAtLevel6: true}
+	r := &ratedGroup{fixture: newFixture(), rate: 1, storesNoBound: true}
 	r.start()
 	q := &Exchange{Flow: &flow.Report{Rate: 1}}
 	for _, isDurable := range []bool{false, true} {

@@ -46,11 +46,9 @@ func Lease(tags *kmsg.Tags) ledger.Owner {
 // SetStatus adds the status of a lease to the tags of a response.
 func SetStatus(tags *kmsg.Tags, s share.LeaseStatus) {
 	value := make([]byte, 1, 1+len(s.Inherited)*lockBytes)
+	value[0] = longDelaysBit // Without it, a worker of version 0.7.0 refuses a delay beyond a day.
 	if s.IsStopping {
-		value[0] = stoppingBit
-	}
-	if s.HasLongDelays {
-		value[0] |= longDelaysBit
+		value[0] |= stoppingBit
 	}
 	tags.Set(leaseNumber, appendLocks(value, s.Inherited))
 	if len(s.Cancelled) > 0 {
@@ -78,8 +76,8 @@ func Status(tags *kmsg.Tags) *share.LeaseStatus {
 	}
 	cancelled, _ := find(tags, cancelledNumber)
 	s := &share.LeaseStatus{
-		IsStopping: value[0]&stoppingBit != 0, HasLongDelays: value[0]&longDelaysBit != 0,
-		Inherited: readLocks(value[1:]), Cancelled: readLocks(cancelled),
+		IsStopping: value[0]&stoppingBit != 0,
+		Inherited:  readLocks(value[1:]), Cancelled: readLocks(cancelled),
 	}
 	if ms, _ := find(tags, timeLimitNumber); len(ms) >= 8 {
 		s.IsQueue, s.TimeLimit = true, time.Duration(binary.BigEndian.Uint64(ms))*time.Millisecond

@@ -16,7 +16,6 @@ func TestEncoding(t *testing.T) {
 	var request, response, heartbeat kmsg.Tags
 	status := share.LeaseStatus{
 		IsStopping: true, Inherited: []share.Lock{{Partition: share.Partition{Topic: [16]byte{9}, Index: 2}, Offset: 258}},
-		HasLongDelays: true,
 	}
 	SetLease(&request, ledger.NewLease(7))
 	SetStatus(&response, status)
@@ -44,5 +43,13 @@ func TestShortValues(t *testing.T) {
 	tags.Set(leaseNumber, []byte{0, 1, 2})
 	if Lease(&tags) != 0 || !reflect.DeepEqual(Status(&tags), &share.LeaseStatus{}) {
 		t.Errorf("read %d and %+v", Lease(&tags), Status(&tags))
+	}
+}
+
+func TestEveryStatusLetsAnOldWorkerRequestLongDelays(t *testing.T) {
+	var tags kmsg.Tags
+	SetStatus(&tags, share.LeaseStatus{})
+	if got, want := string(tags.AppendEach(nil)), "\xcc\x86\x01\x01\x02"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

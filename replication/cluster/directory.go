@@ -28,8 +28,7 @@ func (b *Broker) ForceDirectories(hits *atomic.Int64) { b.directoryHits.Store(hi
 // usesDirectories need not have the same result on all brokers; see ResetDirectories.
 func (r *remote) usesDirectories() bool {
 	isLarge := min(len(r.b.View().Brokers), 1+len(r.others)) >= directoryFrom
-	return (isLarge || r.b.directoryHits.Load() != nil) &&
-		r.b.node.Supports(metadata.FeatureIDDirectories)
+	return isLarge || r.b.directoryHits.Load() != nil
 }
 
 // ForgetDirectory implements partition.RemotePartitions.

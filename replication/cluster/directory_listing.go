@@ -47,8 +47,7 @@ type (
 	}
 )
 
-// These methods need metadata.FeatureIDDirectories. The response to a listing is its token, or 0 if
-// it has ended.
+// The response to a listing is its token, or 0 if it has ended.
 var (
 	wantListingMethod = Method[groupAddress, struct{}]{Name: "want a listing of IDs"}
 	listingMethod     = Method[listingRequest, uint64]{Name: "list IDs", CheckRequest: validListing}

@@ -22,7 +22,7 @@ type oldPeer struct {
 }
 
 func (p *oldPeer) refusal() error {
-	return fmt.Errorf("%w: broker %d at %s runs a version before 0.6.0, which allows no rolling "+
+	return fmt.Errorf("%w: broker %d at %s runs a version before 0.7.0, which allows no rolling "+
 		"upgrade; stop all brokers, install this version on each, and then start them all; nothing is "+
 		"lost meanwhile", ErrRefused, p.node, p.addr)
 }
@@ -58,7 +58,7 @@ func (b *Broker) CheckPeers(ctx context.Context, image *metadata.Image) error {
 }
 
 // raise proposes metadata.LowestLevel, once all brokers run and support it. Any broker does so,
-// because the controller may run 0.6.0. A failed change is planned again on the next run.
+// because the controller may run 0.7.0. A failed change is planned again on the next run.
 func (b *Broker) raise() {
 	plan := func(image *metadata.Image) ([]metadata.Command, error) {
 		v := b.View()
@@ -74,11 +74,11 @@ func (b *Broker) raise() {
 }
 
 // isStandby reports whether a cluster is just taking over from a backup, which needs only a quorum.
-// Version 0.6.0 restores at level 5. A missing broker of an older version stops at the raise.
+// Version 0.7.0 may restore at level 6. A missing broker of an older version stops at the raise.
 func isStandby(image *metadata.Image) bool { return image.Restore() != nil }
 
 // planRestoredLevel gives a restored cluster the level of a new one, once all its brokers run and
-// support that. The restore cannot, because a broker of the same standby may still run 0.6.0.
+// support that. The restore cannot, because a broker of the same standby may be older.
 func planRestoredLevel(image *metadata.Image, v *topology.View) []metadata.Command {
 	if !isStandby(image) {
 		return nil

@@ -154,7 +154,6 @@ func (b *Broker) inventory() (*topology.Inventory, error) {
 		inv.Groups[id] = new(r.Group().Summary())
 		inv.HighestTerm = max(inv.HighestTerm, inv.Groups[id].Term)
 	})
-	inv.KnowsTruncations = true
 	return inv, b.withGroup(metadata.MetadataGroup, func(g *raftgroup.Group) error {
 		image, err := b.store.Preview(g.Tails()[metadataLogID].Newest[progress.PartitionLog].End)
 		if err != nil {

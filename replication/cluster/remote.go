@@ -61,7 +61,7 @@ var (
 	}
 	applyMethod   = Method[applyRequest, struct{}]{Name: "end names", CheckRequest: validApply}
 	releaseMethod = Method[releaseRequest, struct{}]{Name: "release", CheckRequest: validRelease}
-	// adoptMethod needs metadata.FeatureInheritingEdits. The partition checks the records.
+	// The partition checks the records of adoptMethod.
 	adoptMethod = Method[adoptRequest, struct{}]{Name: "adopt recurring records"}
 )
 

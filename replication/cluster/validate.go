@@ -102,9 +102,6 @@ func validLookupResult(f *recordid.LookupResult) (err error) {
 			}
 		}
 	}
-	for _, index := range f.Offline {
-		err = cmp.Or(err, validRef(staging.SupersededRef{Partition: index}))
-	}
 	return err
 }
 

@@ -61,7 +61,6 @@ func TestRemoteRefsAndCommandsAreValidated(t *testing.T) {
 		lookupMethod.CheckResponse(&recordid.LookupResult{
 			Continued: &recordid.Continued{Jobs: map[int][]staging.Running{0: {{Cron: "x"}}}},
 		}),
-		lookupMethod.CheckResponse(&recordid.LookupResult{Offline: []int32{-1}}),
 	} {
 		if err == nil {
 			t.Errorf("case %d is accepted", i)

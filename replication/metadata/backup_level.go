@@ -18,7 +18,7 @@ func Understate(
 	encoded []byte, defaults map[string]string, known int,
 ) ([]byte, map[string]string, error) {
 	s, err := decodeSnapshot(encoded)
-	if err != nil || s.Level <= known || known < LowestLevel {
+	if err != nil || s.Level <= known {
 		return encoded, defaults, err
 	}
 	stated := map[string]string{levelDefault: strconv.Itoa(s.Level)}

@@ -12,14 +12,14 @@ func TestAnOlderJobTakesABackupThatOnlyThisLevelRestores(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, known := range []int{0, LowestLevel, FeatureLevel} {
+	for _, known := range []int{FeatureLevel - 1, FeatureLevel} {
 		encoded, stated, err := Understate(whole, defaults, known)
 		if err != nil {
 			t.Fatal(err)
 		}
 		seen, err := DecodeImage(encoded)
 		_, refusal := ParseConfigs(stated)
-		if isOlder := known == LowestLevel; err != nil || (seen.Level() < FeatureLevel) != isOlder ||
+		if isOlder := known < FeatureLevel; err != nil || (seen.Level() < FeatureLevel) != isOlder ||
 			(refusal != nil) != isOlder {
 			t.Errorf("a job of level %d sees level %d and the defaults %v: %v", known, seen.Level(), stated, err)
 		}

@@ -9,10 +9,6 @@ import (
 // This file decides which topic gets a share group's dead letters, and which rules keep the jobs in
 // that topic and in the topic of a queue.
 
-// FeatureDeadJobs covers the automatic dead-letter topics, which an older coordinator does not
-// know, and the call that counts expired dead jobs as dropped.
-var FeatureDeadJobs = Feature{7, "accounting for every dead job"}
-
 const deadLetterPrefixDefault = "dlq."
 
 // NamedDeadLetterTopic returns the value of ConfigDeadLetterTopic, and whether it is set.
@@ -29,8 +25,7 @@ func (c *ShareConfig) NamedDeadLetterTopic() (name string, isSet bool) {
 // An automatic topic is named after its group. It is named after the hash of the group's ID if that
 // name is invalid or belongs to an ordinary topic, and then keeps this name.
 func (m *Image) DeadLetterTopic(group, prefix string) (name string, isAutomatic bool) {
-	if name, isSet := m.ShareConfig(group).NamedDeadLetterTopic(); isSet ||
-		!m.Supports(FeatureDeadJobs) {
+	if name, isSet := m.ShareConfig(group).NamedDeadLetterTopic(); isSet {
 		return name, false
 	}
 	prefix = cmp.Or(prefix, deadLetterPrefixDefault) // A group often has the name of its topic.

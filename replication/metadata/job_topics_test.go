@@ -24,9 +24,6 @@ func TestDeadLetterTopicOfAGroup(t *testing.T) {
 		return name
 	}
 	const hashed = `dlq\.[0-9a-f]{32}`
-	image.level = LowestLevel
-	want("g", "dlq.", "", false)
-	image.level = FeatureLevel
 	want("g", "dead-", "dead-g", true)
 	want("g", "", "dlq.g", true)
 	want(strings.Repeat("g", 246), "dlq.", hashed, true)

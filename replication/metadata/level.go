@@ -8,9 +8,9 @@ import "fmt"
 const FeatureLevel = 7
 
 // LowestLevel is the lowest level at which this version serves clients. It is that of version
-// 0.6.0, so nothing that 0.6.0 can read needs a Feature. A cluster below it raises itself as it
+// 0.7.0, so nothing that 0.7.0 can read needs a Feature. A cluster below it raises itself as it
 // starts. When LowestLevel rises, the features up to the new value are deleted.
-const LowestLevel = 6
+const LowestLevel = 7
 
 // Feature is something that a broker below some feature level would refuse, ignore or misread. The
 // level of a released feature never changes.
@@ -18,38 +18,6 @@ type Feature struct {
 	Level       int
 	Description string // the subject of "needs feature level"
 }
-
-// FeatureEndedJobs makes every single record replace the jobs with its schedule ID, spares those
-// that are running, and keeps cancelled and replaced jobs out of replays. It adds the commands
-// "keep row", "complete jobs" and "mark" to the staging log, the RPC that reads a trail, and
-// share.Span.SparedBelow.
-var FeatureEndedJobs = Feature{7, "ending jobs for all share groups"}
-
-// FeatureChains lets a poll name each job as a parent. Libraries send that name back unasked, and
-// an older leader would refuse their record.
-var FeatureChains = Feature{7, "ending a chain of jobs"}
-
-// FeatureInheritingEdits lets an edited recurring record store the partition of its series, and the
-// time from which its next run was moved.
-var FeatureInheritingEdits = Feature{7, "keeping an edited recurring record in its partition"}
-
-// FeatureLargeProgress lets the progress of a group's redrives exceed 32 KiB. An older coordinator
-// could not change such a progress, and would send it to clients that cannot decode it.
-var FeatureLargeProgress = Feature{7, "finishing many separate dead jobs"}
-
-// FeaturePartitionCounts lets the bounds of a partition carry its topic's partition count.
-var FeaturePartitionCounts = Feature{7, "telling later leaders of a topic's added partitions"}
-
-// FeatureIDDirectories lets a batch ask only the owners of its IDs. An older broker would accept
-// IDs without telling them.
-var FeatureIDDirectories = Feature{7, "looking up IDs in directories"}
-
-// FeatureStartBounds lets the record of a share group say when it last started a job under a rate.
-var FeatureStartBounds = Feature{7, "carrying a rate limit over to a new coordinator"}
-
-// FeatureErasedHeads lets the commit journal keep entries for a segment whose deleted batches are
-// erased. An older release that has lost the log's recovery state would replay them into it.
-var FeatureErasedHeads = Feature{7, "erasing deleted records before the commit journal"}
 
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }

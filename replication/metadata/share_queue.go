@@ -31,10 +31,6 @@ const (
 	ConfigShareWorkflows     = "chronos.share.workflow.enable"
 )
 
-// FeatureLongJobs covers the time limit of an attempt, the leader's question whether a worker is
-// still a member, and delays that a worker requests beyond a day, which an older leader shortens.
-var FeatureLongJobs = Feature{7, "a worker's delay of more than 24h"}
-
 // TimeoutDefault lets a job take hours, and ends a hung daily job before its next run. TimeoutMin
 // and TimeoutMax bound ConfigShareTimeout.
 const TimeoutDefault, TimeoutMin, TimeoutMax = 12 * time.Hour, time.Second, 365 * 24 * time.Hour
@@ -72,8 +68,6 @@ type QueueConfig struct {
 func (m *Image) TimeLimit(group string) (limit time.Duration, isQueue bool) {
 	c := m.ShareConfig(group)
 	switch ms := c.timeoutMs; {
-	case !m.Supports(FeatureLongJobs):
-		return 0, false
 	case ms != 0:
 		return time.Duration(max(ms, 0)) * time.Millisecond, true
 	case c.deadLetterTopic != nil && c.setsExact:
@@ -156,13 +150,13 @@ var queueConfigs = []ConfigDef{
 		Doc: "Whether health and alerts report ready jobs without a worker.",
 	},
 	{
-		Name: ConfigShareTimeout, Type: ConfigLong, level: FeatureLongJobs.Level,
+		Name: ConfigShareTimeout, Type: ConfigLong,
 		Default: strconv.FormatInt(TimeoutDefault.Milliseconds(), 10), check: checkTimeout,
 		Doc: "How long an attempt may take, in milliseconds, or -1 for no limit. The server renews " +
 			"the locks of Kafka clients until then. The default applies only to queues.",
 	},
 	{
-		Name: ConfigShareWorkflows, Type: ConfigBoolean, Default: "false", level: FeatureWorkflows.Level,
+		Name: ConfigShareWorkflows, Type: ConfigBoolean, Default: "false",
 		Doc: "Whether the group runs the workflows of the workflow queue that has its name.",
 	},
 }

@@ -81,26 +81,20 @@ func TestTheWorkerWarningCanBeTurnedOff(t *testing.T) {
 func TestOnlyAQueueHasATimeLimit(t *testing.T) {
 	queue := []string{ConfigDeadLetterTopic, "dlq.g", ConfigShareExact, "false"}
 	for _, c := range []struct {
-		level   int
 		configs []string
 		limit   time.Duration
 		isQueue bool
 	}{
-		{FeatureLevel, queue, 12 * time.Hour, true},
-		{LowestLevel, queue, 0, false},
-		{FeatureLevel, queue[:2], 0, false},
-		{FeatureLevel, queue[2:], 0, false},
-		{FeatureLevel, []string{ConfigShareTimeout, "1000"}, time.Second, true},
-		{FeatureLevel, append([]string{ConfigShareTimeout, "-1"}, queue...), 0, true},
+		{queue, 12 * time.Hour, true},
+		{queue[:2], 0, false},
+		{queue[2:], 0, false},
+		{[]string{ConfigShareTimeout, "1000"}, time.Second, true},
+		{append([]string{ConfigShareTimeout, "-1"}, queue...), 0, true},
 	} {
 		m := applyAll(t, newImage(), setGroup("g", setOf(c.configs...)))
-		m.level = c.level
 		if limit, isQueue := m.TimeLimit("g"); limit != c.limit || isQueue != c.isQueue {
 			t.Errorf("%+v gives %v, %t", c, limit, isQueue)
 		}
-	}
-	if f := FeatureOf([]Command{setGroup("g", setOf(ConfigShareTimeout, "1000"))}); f.Level != 7 {
-		t.Errorf("the config needs %+v", f)
 	}
 	for _, ms := range []int64{-2, 0, 999, TimeoutMax.Milliseconds() + 1} {
 		if checkTimeout(value{num: ms}) == "" {

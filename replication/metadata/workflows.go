@@ -4,9 +4,6 @@ import (
 	"fmt"
 )
 
-// FeatureWorkflows lets a staging log have facts and requests for runs.
-var FeatureWorkflows = Feature{7, "a workflow queue"}
-
 // RunRetentionMin lets the retry of a start find the run that it has started.
 const RunRetentionMin = 3_600_000
 
@@ -15,14 +12,12 @@ var workflowConfigs = []ConfigDef{
 		Name: ConfigWorkflowEnable, Type: ConfigBoolean, Default: "false", TopicOnly: true,
 		Doc: "Whether the topic is a workflow queue, whose records start, signal and cancel runs. It " +
 			"is fixed when the topic is created, and so is the partition count.",
-		level: FeatureWorkflows.Level,
 		store: func(c *TopicConfig, v value) { c.HoldsRuns = v.boolean },
 	},
 	{
 		Name: ConfigWorkflowRetention, Type: ConfigLong, Default: "604800000", TopicOnly: true,
 		Doc: "How long a workflow queue keeps a run after its end, and signals for a run that has not " +
 			"started, in milliseconds. A change applies to the runs that end afterwards.",
-		level: FeatureWorkflows.Level,
 		check: between(RunRetentionMin, dedupTTLMax),
 		store: func(c *TopicConfig, v value) { c.RunRetentionMs = v.num },
 	},

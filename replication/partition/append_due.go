@@ -63,9 +63,9 @@ func (p *Partition) keepDueLocked(
 	// While deliveries are suspended, a due record is pending like any other.
 	delivers := !s.IsPaused() && p.trustsClock() && p.hasRoom()
 	k := staging.Keeping{
-		UndeliveredEnd: due.PendingEnd, MayDetach: delivers, DetachedVoid: st.cfg.RemembersJobs,
-		ReplacesJobs: st.cfg.ReplacesJobs, FindVoids: st.findVoids(func([]byte) bool { return true }),
-		Here: staging.SupersededRef{Partition: p.index, Before: p.nextPosition()},
+		UndeliveredEnd: due.PendingEnd, MayDetach: delivers,
+		FindVoids: st.findVoids(func([]byte) bool { return true }),
+		Here:      staging.SupersededRef{Partition: p.index, Before: p.nextPosition()},
 	}
 	if !delivers {
 		k.UndeliveredEnd = func(uint64) batch.Offset { return 0 }

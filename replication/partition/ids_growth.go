@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/replication/bounds"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // This file keeps a leader whose metadata lacks a topic's added partitions from overlooking their
@@ -15,8 +14,7 @@ import (
 // hasCount reports whether the Raft group may respond to a lookup from one that knows count
 // partitions. p is the topic's first partition in the Raft group.
 func (p *Partition) hasCount(count int) bool {
-	return int(p.committedCount.Load()) >= count || !p.isReplica() ||
-		!p.node.Supports(metadata.FeaturePartitionCounts)
+	return int(p.committedCount.Load()) >= count || !p.isReplica()
 }
 
 // storeCount returns once hasCount is true.

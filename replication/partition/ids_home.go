@@ -10,7 +10,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
@@ -24,16 +23,14 @@ import (
 // adoptBytesMax is the size from which no further record joins an adoption.
 const adoptBytesMax = 1 << 20
 
-// limitInheritance removes from the results of a lookup what the new records must not store.
-func (p *Partition) limitInheritance(running map[string]staging.Running) {
-	isSupported := p.node.Supports(metadata.FeatureInheritingEdits)
+// dropOwnHome removes this partition from the results of a lookup. A record that is in the
+// partition of its series stores none.
+func (p *Partition) dropOwnHome(running map[string]staging.Running) {
 	for id, job := range running {
-		if !isSupported {
-			job.Home, job.Scheduled = nil, 0
-		} else if job.Home != nil && *job.Home == p.index {
+		if job.Home != nil && *job.Home == p.index {
 			job.Home = nil
+			running[id] = job
 		}
-		running[id] = job
 	}
 }
 

@@ -29,14 +29,6 @@ type voiding struct {
 	unpinned        timer.Unpinned
 }
 
-// voidingIDs returns the IDs whose jobs the batch ends.
-func (st *appendState) voidingIDs() []string {
-	if st.cfg.ReplacesJobs {
-		return st.scheduleIDs.All()
-	}
-	return st.scheduleIDs.Cancelled
-}
-
 // scheduleWithQueues returns the schedule, or nil if the partition cannot have a job.
 func (p *Partition) scheduleWithQueues() *timer.Schedule {
 	if s := p.Schedule(); s != nil && s.HasQueues() {
@@ -131,7 +123,7 @@ func (p *Partition) lookUpJobs(
 // planVoiding completes st.voiding after the lookups, and prepares the trail for the batch.
 func (p *Partition) planVoiding(st *appendState) error {
 	v, n := &st.voiding, &st.scheduleIDs
-	if !v.isOn || st.txnStaged || len(n.Cancelled) == 0 && !st.cfg.ReplacesJobs {
+	if !v.isOn || st.txnStaged {
 		return nil
 	}
 	s := p.scheduleWithQueues()
@@ -140,7 +132,7 @@ func (p *Partition) planVoiding(st *appendState) error {
 		n.SupersedeJobs()
 	}
 	if v.here {
-		n.Marks, v.unpinned = p.appendOwnMark(n.Marks, s), s.FindUnpinned(st.voidingIDs())
+		n.Marks, v.unpinned = p.appendOwnMark(n.Marks, s), s.FindUnpinned(n.All())
 	}
 	return p.storeMarks(n.Marks)
 }
@@ -161,10 +153,7 @@ func (st *appendState) findVoids(mayHaveJob func(id []byte) bool) staging.FindVo
 	if !st.voiding.here && !st.voiding.elsewhere {
 		return nil
 	}
-	return func(id []byte, cancels bool) (v staging.Voids) {
-		if !cancels && !st.cfg.ReplacesJobs {
-			return 0
-		}
+	return func(id []byte) (v staging.Voids) {
 		if st.voiding.here && mayHaveJob(id) {
 			v |= staging.VoidsHere
 		}

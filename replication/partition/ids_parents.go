@@ -158,9 +158,8 @@ func (p *Partition) lookUpParents(ctx context.Context, b batch.Batch, st *append
 
 func (p *Partition) unknownParentError(index int32) error {
 	if n := p.siblings(); n.isRemote(index) || int(index) < len(n.all()) {
-		return fmt.Errorf("%w: %s names partition %d of topic %s, whose leader is missing or runs "+
-			"an older version; retry the batch, and finish any upgrade", ErrStorage,
-			batch.HeaderScheduleParent, index, p.topic)
+		return fmt.Errorf("%w: %s names partition %d of topic %s, which has no leader; retry "+
+			"the batch", ErrStorage, batch.HeaderScheduleParent, index, p.topic)
 	}
 	return &batch.ControlError{Header: batch.HeaderScheduleParent, Reason: fmt.Sprintf(
 		"names partition %d, which topic %s lacks; write the job's own partition", index, p.topic)}

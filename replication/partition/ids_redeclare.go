@@ -146,7 +146,7 @@ func (p *Partition) findContinuedJobs(
 		responses, err = p.broadcastDeclared(ctx, b, q)
 	}
 	n.Continue(ids, responses)
-	p.limitInheritance(n.Running)
+	p.dropOwnHome(n.Running)
 	return err
 }
 

@@ -117,11 +117,6 @@ func (p *Partition) sendLookup(
 		return nil, err
 	}
 	found, err := (*remote).Lookup(ctx, l)
-	for _, f := range found {
-		if err == nil && len(f.Offline) > 0 {
-			return nil, siblingOfflineError(f.Offline[0])
-		}
-	}
 	if err == nil || errors.Is(err, recordid.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
 		return found, err
 	}

@@ -105,10 +105,10 @@ func (n *Siblings) lookUp(
 		return err
 	}
 	scheduled, messageIDs := n.candidates(st)
-	hashes, voiding := recordid.Hashes(scheduled), st.voidingIDs()
+	hashes, voiding := recordid.Hashes(scheduled), st.scheduleIDs.All()
 	// The keys begin with those of the scheduled IDs, and the cancelled ones follow.
 	keys := st.allIDs()[:len(st.scheduleIDs.Scheduled)+len(st.scheduleIDs.Cancelled)]
-	newKeys, voidingKeys := keys[:len(st.scheduleIDs.Scheduled)], keys[len(keys)-len(voiding):]
+	newKeys := keys[:len(st.scheduleIDs.Scheduled)]
 	for _, q := range others {
 		if q == nil || q == p {
 			continue
@@ -121,7 +121,7 @@ func (n *Siblings) lookUp(
 			return err
 		}
 		if len(voiding) > 0 {
-			q.findJobs(voiding, voidingKeys, pending, &st.scheduleIDs)
+			q.findJobs(voiding, keys, pending, &st.scheduleIDs)
 		}
 		if len(newKeys) > 0 && !st.txnStaged {
 			if err := q.awaitCancellations(ctx, newKeys, st.isRelease); err != nil {

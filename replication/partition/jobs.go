@@ -184,7 +184,7 @@ func (p *Partition) appendCancellation(
 	}
 	plan.Now, plan.QuotedIDs = clock.ToMs(p.node.Clock.Now()), s.schedule.HasQuotedIDs()
 	plan.FindSuperseded = recordid.RefsOf(st.scheduleIDs.Superseded)
-	plan.IsLocal = isLocal && st.cfg.RemembersJobs
+	plan.IsLocal = isLocal
 	err = withJobCheck(s.schedule, func(check *jobCheck) error {
 		check.isCautious = check.isCautious || plan.IsLocal // No trail has it.
 		plan.FindVoids = st.findVoids(check.mayHaveJob)

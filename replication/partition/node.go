@@ -15,7 +15,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -65,8 +64,6 @@ type Node struct {
 
 	// KnowsConfigs returns false while the node's topic configs may be out of date.
 	KnowsConfigs func() bool
-	// Supports reports whether the cluster's feature level has a feature.
-	Supports func(metadata.Feature) bool
 	// KeepsOwner reports whether recurring records are stored with their owner. It runs with
 	// Partition.mu held.
 	KeepsOwner func(staging.Owner) bool

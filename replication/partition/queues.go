@@ -15,33 +15,20 @@ type Queues struct {
 	// again. Tidying lists those that need TakeRisen, and Recalls those that need BeginRecall.
 	FirstFloors, Floors, Tidying, Recalls *Worklist
 
-	// isExpected means that Attach will be called. Until then, any partition may have a queue.
-	isExpected bool
-	hasGroups  atomic.Pointer[func() bool]
-	forwarder  atomic.Pointer[Forwarder]
+	isServed  bool
+	forwarder atomic.Pointer[Forwarder]
 }
 
-// NewQueues returns the Queues of a node. isExpected means that the node will serve share groups.
-func NewQueues(isExpected bool) *Queues {
+// NewQueues returns the Queues of a node. isServed means that the node will serve share groups.
+func NewQueues(isServed bool) *Queues {
 	return &Queues{
 		FirstFloors: newWorklist(), Floors: newWorklist(), Tidying: newWorklist(),
-		Recalls: newWorklist(), isExpected: isExpected,
+		Recalls: newWorklist(), isServed: isServed,
 	}
 }
 
-// Attach is called when the node begins to serve share groups. hasGroups must not block, and
-// returns false only if there is none.
-func (q *Queues) Attach(hasGroups func() bool) { q.hasGroups.Store(&hasGroups) }
-
-func (q *Queues) areServed() bool { return q != nil && (q.isExpected || q.hasGroups.Load() != nil) }
-
-func (q *Queues) exist() bool {
-	if !q.areServed() {
-		return false
-	}
-	hasGroups := q.hasGroups.Load()
-	return hasGroups == nil || (*hasGroups)()
-}
+// areServed returns false if no share group can ever get a job that is delivered now.
+func (q *Queues) areServed() bool { return q != nil && q.isServed }
 
 func (q *Queues) needFloor(p *Partition, isFirst bool) {
 	switch {

@@ -3,30 +3,16 @@ package partition
 import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/progress"
-	"github.com/chronosdb/chronosdb/timer"
 )
 
 // This file keeps what a reset or a later share group needs in order to leave out the jobs that
 // were cancelled or replaced. See "Resets and later groups" in timer/DESIGN.md.
 
-// mayHaveQueues returns false if no share group can ever get a job that is delivered now.
-func (p *Partition) mayHaveQueues() bool {
-	return p.node.Queues.exist() || p.node.Queues.areServed() && p.config.Load().RemembersJobs
-}
-
-// Replays returns timer.Floor.Replays. It is nil below metadata.FeatureEndedJobs.
-func (p *Partition) Replays() *timer.Replays {
-	if !p.config.Load().RemembersJobs {
-		return nil
-	}
-	return &timer.Replays{LogStart: p.LogStart()}
-}
-
 // CompleteJobs notes that a share group has accepted the records from first to last. It returns
 // true if the caller should call AppendNotes soon, which stores that.
 func (p *Partition) CompleteJobs(first, last batch.Offset) bool {
 	s := p.Schedule()
-	if s == nil || !p.config.Load().RemembersJobs {
+	if s == nil {
 		return false
 	}
 	s.Complete(first, last)
@@ -34,10 +20,10 @@ func (p *Partition) CompleteJobs(first, last batch.Offset) bool {
 }
 
 // IsCompleted reports whether a replay should run the record at an offset although its ID has been
-// cancelled or replaced. Below metadata.FeatureEndedJobs nothing tells, and every record counts.
+// cancelled or replaced.
 func (p *Partition) IsCompleted(offset batch.Offset) (bool, error) {
 	s := p.Schedule()
-	if s == nil || !p.config.Load().RemembersJobs {
+	if s == nil {
 		return true, nil
 	}
 	isCompleted, err := s.IsCompleted(offset)
@@ -50,7 +36,7 @@ func (p *Partition) IsCompleted(offset batch.Offset) (bool, error) {
 // SparesBelow returns a staging offset above the cutoffs of all acknowledged replacements, and at
 // or below those of all that begin later. It is 0 if there is none to spare a job from.
 func (p *Partition) SparesBelow() batch.Offset {
-	if s := p.Schedule(); s == nil || !p.config.Load().RemembersJobs || !s.HasCutoffs() {
+	if s := p.Schedule(); s == nil || !s.HasCutoffs() {
 		return 0
 	}
 	return batch.Offset(p.hw[progress.Staging].Load())

@@ -169,7 +169,7 @@ func (p *Partition) prepareRelease(
 	}
 	st := &appendState{isRelease: true, cfg: p.config.Load()}
 	r.state = st
-	st.voiding.isOn = (r.info.Cancels > 0 || st.cfg.ReplacesJobs) && p.node.Queues.areServed()
+	st.voiding.isOn = p.node.Queues.areServed()
 	if p.siblings().all() == nil && !r.info.Recurs && !st.voiding.isOn || len(r.info.IDHashes) == 0 {
 		return r, func() {}, nil
 	}

@@ -32,14 +32,13 @@ const prefixRoundsMax = 16
 // idResult is a leader's response to an IDCancellation.
 type idResult struct {
 	Result
-	// QuietFrom has the result of Partition.CancelJobsByPrefix for each partition. A leader without
-	// metadata.FeatureChains omits it, and has no successors.
+	// QuietFrom has the result of Partition.CancelJobsByPrefix for each partition.
 	QuietFrom map[int32]entry.Position `json:"quiet_from,omitempty"`
 }
 
 var (
 	cancelIDOp = fanOut[IDCancellation, idResult]{"cancel ID", cancelIDAsLeader}
-	// cancelCountedOp has a name that version 0.6.0 refuses, because it would ignore the Reach.
+	// cancelCountedOp is cancelIDOp under a second name, which only version 0.7.0 calls.
 	cancelCountedOp = fanOut[IDCancellation, idResult]{"cancel counted IDs", cancelIDAsLeader}
 )
 
@@ -87,15 +86,11 @@ func (c *Operations) CancelID(ctx context.Context, o IDCancellation) (bool, erro
 	if o.IsPrefix && !o.IsLocal {
 		s.Partition = -1
 	}
-	op := cancelIDOp
-	if o.Reach != nil {
-		op = cancelCountedOp
-	}
 	if s.Partition < 0 && o.Reach == nil {
 		err := c.cancelChains(ctx, s, o)
 		return err == nil, err
 	}
-	results, _, err := op.gather(ctx, c, s, o)
+	results, _, err := cancelIDOp.gather(ctx, c, s, o)
 	return err == nil && results[0].Done, err
 }
 

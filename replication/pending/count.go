@@ -1,7 +1,6 @@
 package pending
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"time"
@@ -20,12 +19,10 @@ type Count struct {
 	Paused  bool         `json:"Paused"`
 	// IsLagging is Gaps.IsLagging for this partition.
 	IsLagging bool `json:"Lagging,omitempty"`
-
-	skippedDue timer.UnixMs // the first due time, if only paused records are left
 }
 
-// wireCount is a Count whose NextDue is set even if only paused records are left, because version
-// 0.6.0 would show 0 as a time.
+// wireCount is a Count from a leader. Only version 0.7.0 sets IsSkipped, together with a NextDue,
+// if only paused records are left.
 type wireCount struct {
 	Count
 	IsSkipped bool `json:"IsSkipped,omitempty"` // no run is at NextDue
@@ -34,8 +31,7 @@ type wireCount struct {
 func countsToWire(counts []Count) []wireCount {
 	all := make([]wireCount, len(counts))
 	for i, c := range counts {
-		c.NextDue = cmp.Or(c.NextDue, c.skippedDue)
-		all[i] = wireCount{c, c.skippedDue != 0}
+		all[i].Count = c
 	}
 	return all
 }
@@ -119,9 +115,6 @@ func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error
 		}
 		if one.Pending > 0 {
 			one.NextDue, err = part.Schedule().FirstRun()
-			if err == nil && one.NextDue == 0 {
-				one.skippedDue, _, err = part.Schedule().FirstDue()
-			}
 			if err != nil {
 				return nil, part.ScheduleError(err)
 			}

@@ -14,8 +14,6 @@ var (
 	ErrInvalidDue = errors.New("due time is out of the topic's range")
 	// ErrStale means that a preview no longer describes what a command would change.
 	ErrStale = errors.New("nothing was changed")
-	// ErrNoPreview means that a partition's leader cannot keep a command to its preview.
-	ErrNoPreview = errors.New("the change cannot be kept to a preview")
 	// ErrUnavailable means that a partition cannot serve the request at the moment. Its message
 	// contains no file paths, so clients may see it.
 	ErrUnavailable = errors.New("temporarily unavailable")

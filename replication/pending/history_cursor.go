@@ -37,7 +37,7 @@ func (c historyCursor) after(passed []history.Event) historyCursor {
 
 // String encodes the cursor for a client.
 func (c historyCursor) String() string {
-	b := []byte{0} // Version 0.6.0 expects this byte.
+	b := []byte{0} // Version 0.7.0 expects this byte.
 	for _, partition := range slices.Sorted(maps.Keys(c.before)) {
 		b = binary.AppendUvarint(b, uint64(partition))
 		for _, offset := range c.before[partition] {

@@ -48,7 +48,7 @@ type Filter struct {
 	Recurring bool `json:"Recurring,omitempty"`
 	ByDue     bool `json:"ByDue,omitempty"`
 	// Reach keeps a list to the records that a preview has counted. It needs Topic, and excludes
-	// ByDue. A leader's response says that it has obeyed, because version 0.6.0 ignores the field.
+	// ByDue.
 	Reach *Reach `json:"Reach,omitempty"`
 	// Allows is applied by Operations, and also to the cursors, which contain topic names.
 	Allows TopicFilter `json:"-"`

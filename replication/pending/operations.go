@@ -36,7 +36,7 @@ type Gaps struct {
 
 var (
 	listOp = fanOut[wireFilter, wirePage]{"list pending", listAsLeader}
-	// browseOp is listOp under a second name, which version 0.6.0 also calls.
+	// browseOp is listOp under a second name, which only version 0.7.0 calls.
 	browseOp = fanOut[wireFilter, wirePage]{"browse pending", listAsLeader}
 	matchOp  = fanOut[wireFilter, wireMatches]{
 		"count matching pending",
@@ -135,9 +135,6 @@ func (c *Operations) ListPending(ctx context.Context, f Filter) (page Page, _ er
 	pages, gaps, err := listOp.gather(ctx, c, s, filterToWire(f))
 	gaps.IsLagging = slices.ContainsFunc(pages, isPageLagging)
 	page.Gaps = gaps
-	if f.Reach != nil && slices.ContainsFunc(pages, func(p wirePage) bool { return !p.IsBound }) {
-		return page, errUnbound
-	}
 	if err == nil {
 		page.Records, page.Next, err = mergePages(&f, pages)
 	}
@@ -150,7 +147,7 @@ func (c *Operations) BrowsePending(ctx context.Context, f Filter) (page Page, _ 
 		return page, err
 	}
 	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
-	pages, gaps, err := browseOp.gatherSome(ctx, c, s, filterToWire(f), nil)
+	pages, gaps, err := listOp.gatherSome(ctx, c, s, filterToWire(f), nil)
 	gaps.IsLagging = slices.ContainsFunc(pages, isPageLagging)
 	page.Gaps = gaps
 	if err == nil {

@@ -31,10 +31,6 @@ const (
 	slotBits = 56
 )
 
-// errUnbound means that a leader has ignored Filter.Reach.
-var errUnbound = fmt.Errorf("%w: a broker of version 0.6.0 leads a part of the topic; upgrade it, "+
-	"or make the change without a preview (--yes)", ErrNoPreview)
-
 // Reach describes the records of one topic that a preview has counted.
 type Reach struct {
 	Topic metadata.TopicID `json:"Topic"` // zero before the first page
@@ -120,9 +116,6 @@ func (c *Operations) PreviewPending(ctx context.Context, f Filter) (p Preview, _
 	}
 	reach := *f.Reach
 	for _, page := range pages {
-		if page.Topic.IsZero() {
-			return p, errUnbound
-		}
 		reach.Topic = page.Topic
 	}
 	parts, next, err := mergeMatches(pages)

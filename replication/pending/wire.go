@@ -25,7 +25,7 @@ type (
 		Records   []wireRecord `json:"Records"`
 		Next      string       `json:"Next"`
 		IsLagging bool         `json:"Lagging,omitempty"`
-		IsBound   bool         `json:"IsBound,omitempty"` // the leader has obeyed Filter.Reach
+		IsBound   bool         `json:"IsBound,omitempty"` // version 0.7.0 needs it after a Filter.Reach
 	}
 )
 

@@ -96,9 +96,8 @@ type ChunkRequest struct {
 	Term      Term
 	Partition PartitionID
 	From, To  Ends
-	// IsPaced is set except in a probe, and by a broker of version 0.6.0 that does not know its source
-	// yet. Only then is Allowance sent: the bytes that the receiver's throttle admits now. With 0, the
-	// request only asks for the Pace.
+	// IsPaced is set except in a probe. Only then is Allowance sent: the bytes that the receiver's
+	// throttle admits now. With 0, the request only asks for the Pace.
 	IsPaced   bool
 	Allowance int64
 }

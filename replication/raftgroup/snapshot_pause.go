@@ -21,7 +21,7 @@ type fetchPause struct {
 }
 
 // isProbe reports whether the request asks only for the description of the source's logs.
-func (r *ChunkRequest) isProbe() bool { return !r.IsPaced && r.To == Ends{} }
+func (r *ChunkRequest) isProbe() bool { return !r.IsPaced }
 
 // pauseFetch gives up the place in the throttle, and begins a sweep.
 func (g *Group) pauseFetch() error {

@@ -21,7 +21,7 @@ type Declared struct {
 	// From is the partition of the batch. Only a request with Declarations needs it.
 	From *int32 `json:"from,omitempty"`
 	// Parents, with one for each ID, asks whether those jobs were cancelled. The request then has no
-	// Declarations. Version 0.6.0 leaves them out of its response.
+	// Declarations.
 	Parents []staging.Parent `json:"parents,omitempty"`
 }
 

@@ -96,9 +96,7 @@ type LookupResult struct {
 	Superseded map[int][]staging.SupersededRef `json:"Elsewhere,omitempty"`
 	InTxn      map[int][]staging.SupersededRef `json:"InTxn,omitempty"`
 	Duplicates []int                           `json:"Duplicates,omitempty"` // indexes in MessageIDs
-	// Offline has the partitions that a broker of version 0.6.0 has skipped. The lookup then fails.
-	Offline   []int32    `json:"Unasked,omitempty"`
-	Continued *Continued `json:"Continued,omitempty"`
+	Continued  *Continued                      `json:"Continued,omitempty"`
 	// Jobs is Batch.Jobs.
 	Jobs map[int][]staging.SupersededRef `json:"Jobs,omitempty"`
 	// Marks is Batch.Marks.
@@ -119,7 +117,7 @@ type Holder struct {
 
 // IsEmpty reports whether the lookup has found nothing.
 func (r *LookupResult) IsEmpty() bool {
-	return len(r.Superseded)+len(r.InTxn)+len(r.Duplicates)+len(r.Offline)+len(r.Jobs) == 0 &&
+	return len(r.Superseded)+len(r.InTxn)+len(r.Duplicates)+len(r.Jobs) == 0 &&
 		len(r.Marks)+len(r.Holders) == 0 && r.Continued == nil && !r.IsUnknown && r.Stamp == 0
 }
 

@@ -23,8 +23,6 @@ type CleanerOptions struct {
 	KnowsConfigs             func() bool // No data is removed until it returns true.
 	Interval                 time.Duration
 	MapBytes, BytesPerSecond int64 // the limits of a compaction
-	// BeforeErasure runs when the segments to rewrite get no more appends. An error postpones them.
-	BeforeErasure func() error
 }
 
 // Cleaner removes expired message IDs, removes finished records from staging logs, erases deleted
@@ -110,25 +108,13 @@ func (c *Cleaner) CleanStaging() {
 
 // EraseDeleted rewrites the first segments that have deleted records.
 func (c *Cleaner) EraseDeleted() {
-	const job = "erasure of deleted records"
-	var sealed []*partition.Partition
 	for _, p := range c.o.Partitions() {
-		if isSealed, err := p.SealDeleted(c.tasks.Done()); err != nil {
-			p.JobFailed(job, err)
-		} else if isSealed {
-			sealed = append(sealed, p)
+		isSealed, err := p.SealDeleted(c.tasks.Done())
+		if err == nil && isSealed {
+			err = p.EraseDeleted(c.throttle.Wait)
 		}
-	}
-	if len(sealed) == 0 {
-		return
-	}
-	if err := c.o.BeforeErasure(); err != nil {
-		sealed[0].Logger().Warn("cannot erase deleted records; will retry", zap.Error(err))
-		return
-	}
-	for _, p := range sealed {
-		if err := p.EraseDeleted(c.throttle.Wait); err != nil {
-			p.JobFailed(job, err)
+		if err != nil {
+			p.JobFailed("erasure of deleted records", err)
 		}
 	}
 }

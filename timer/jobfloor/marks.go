@@ -14,7 +14,7 @@ func (t *Tracker) NextMark(local, end, recent Offset) Offset {
 	j := &t.mu
 	j.Lock()
 	defer j.Unlock()
-	if hasIDs := j.wasAsked || t.bytesLocked() > 0; j.replays == nil || !hasIDs {
+	if hasIDs := j.wasAsked || t.bytesLocked() > 0; !j.isKnown || !hasIDs {
 		return 0
 	}
 	last, step := j.replays.from(), recent
@@ -35,7 +35,7 @@ func (t *Tracker) HasMarkedSince(end Offset) bool {
 	j := &t.mu
 	j.Lock()
 	defer j.Unlock()
-	return j.replays != nil && j.replays.MarkedTo > 0 && j.markedAt >= end
+	return j.replays.MarkedTo > 0 && j.markedAt >= end
 }
 
 // Recall identifies one search for the cutoffs of the offsets from From up to To.

@@ -275,7 +275,8 @@ func (m *model) finishQuery() {
 	m.queries = m.queries[1:]
 	floor := [...]Offset{m.end, m.end, m.end, m.recentOffset(), m.recentOffset(), None}[m.rng.IntN(6)]
 	now := Moment{Staging: m.stagingEnd - Offset(len(m.held)), StagingEnd: m.stagingEnd, PartitionLog: m.end}
-	isIdle := m.tracker.FinishQuery(q.term, Floor{Offset: floor}, now, isHeld)
+	f := Floor{Offset: floor, Replays: Replays{LogStart: floor}} // Retention follows the groups.
+	isIdle := m.tracker.FinishQuery(q.term, f, now, isHeld)
 	if q.leadership != m.leadership || !m.isLeader {
 		m.seen["stale"]++
 		return
@@ -297,7 +298,9 @@ func (m *model) finishQuery() {
 		}
 	}
 	m.respondedAt = m.end
-	if isIdle && m.budget.held > 0 {
+	// Only records without an ID hold the floor back, so the filters wait for the next delivery.
+	awaitsDelivery := floor < m.end && !slices.ContainsFunc(m.jobs, func(j job) bool { return j.offset >= floor })
+	if isIdle && m.budget.held > 0 && !awaitsDelivery {
 		m.fail("the tracker wants no further query, but holds %d bytes", m.budget.held)
 	}
 }

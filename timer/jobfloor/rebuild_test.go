@@ -45,17 +45,17 @@ func TestAFailedRebuildIsRepeatedAfterAPause(t *testing.T) {
 func TestARebuildStopsWhenTheFloorHasPassedIt(t *testing.T) {
 	tracker := leading(10, Floor{})
 	r, _ := tracker.BeginRebuild()
-	tracker.respond(Floor{Offset: 10}, 10)
+	tracker.respond(marked(10, 10), 10)
 	if tracker.AddRebuilt(r, []uint64{7}) || tracker.MayHave(7) {
 		t.Error("the tracker wants the IDs of finished jobs")
 	}
 }
 
 func TestADeadLetterWithoutAPinCountsForEveryIDAndRow(t *testing.T) {
-	tracker := leading(10, Floor{Offset: 10, HasUnpinned: true})
+	tracker := leading(10, Floor{Offset: 10, HasUnpinned: true, Replays: Replays{LogStart: 10}})
 	for _, hasUnpinned := range []bool{true, false} {
 		for range 3 {
-			tracker.respond(Floor{Offset: 10, HasUnpinned: hasUnpinned}, 10)
+			tracker.respond(Floor{Offset: 10, HasUnpinned: hasUnpinned, Replays: Replays{LogStart: 10}}, 10)
 		}
 		settled := tracker.Passed().Settled
 		if tracker.MayHave(7) != hasUnpinned || (settled.Staging == 0) != hasUnpinned {

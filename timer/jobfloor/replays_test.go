@@ -13,7 +13,7 @@ func hashAt(offset Offset) uint64 {
 	return (h ^ h>>29) * 0xbf58476d1ce4e5b9
 }
 
-func marked(groups, to Offset) Floor { return Floor{Offset: groups, Replays: &Replays{MarkedTo: to}} }
+func marked(groups, to Offset) Floor { return Floor{Offset: groups, Replays: Replays{MarkedTo: to}} }
 
 func TestATopicWithoutGroupsForgetsOnlyBelowItsMarkAndNeverGoesBlind(t *testing.T) {
 	for _, recent := range []Offset{5000, 10_000_000} { // The second exceeds the budget.

@@ -29,8 +29,7 @@ type Floor struct {
 	PinMs int64
 	// HasUnpinned means that a dead letter may lack its pin, so that any ID may have a dead job.
 	HasUnpinned bool
-	// Replays is nil if only the present groups count.
-	Replays *Replays
+	Replays     Replays
 }
 
 // Replays says which jobs a reset or a later group may run although no group needs them now.
@@ -77,7 +76,7 @@ type Tracker struct {
 		floor    Offset
 		// groupsFloor is the floor without the replays.
 		groupsFloor Offset
-		replays     *Replays
+		replays     Replays
 		markedAt    Offset // the end of the staging log when replays got its mark
 		// The floor has not passed these offsets since the last complete recall began, and since the
 		// last one began. Either may be None.
@@ -119,7 +118,7 @@ func (t *Tracker) Forget() {
 	j.Lock()
 	defer j.Unlock()
 	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{None, None}
-	j.groupsFloor, j.replays, j.markedAt, j.recalledFrom, j.recallingFrom = 0, nil, 0, None, None
+	j.groupsFloor, j.replays, j.markedAt, j.recalledFrom, j.recallingFrom = 0, Replays{}, 0, None, None
 	j.older, j.newer, j.coveredFrom, j.coveredTo, j.overflowedAt = nil, nil, 0, 0, 0
 	j.mark, j.settled, j.isKnown, j.hasUnpinned = Moment{}, Moment{}, false, false
 	j.wasAsked, j.rebuilding, j.retryIn = false, 0, 0
@@ -138,7 +137,7 @@ func (t *Tracker) Lead(end Offset, hasUndelivered bool) {
 
 // Add remembers the hashed IDs of deliveries that end at an offset of the partition log. If no
 // share group reads the partition, or beyond the budget, it forgets all IDs instead. hasQueues is
-// false if the node has no share group at all.
+// false if the node serves no share groups.
 func (t *Tracker) Add(hashes []uint64, end Offset, hasQueues bool) {
 	j := &t.mu
 	j.Lock()
@@ -256,10 +255,11 @@ func (t *Tracker) HasFloor() bool {
 
 // Passed has the last Floor's fields for the rows, and a moment that the floor has passed.
 type Passed struct {
+	IsKnown     bool // false before the first query of a term
 	Settled     Moment
 	PinMs       int64
 	HasUnpinned bool
-	Replays     *Replays
+	Replays     Replays
 }
 
 // Passed returns what decides which rows are still needed.
@@ -267,7 +267,7 @@ func (t *Tracker) Passed() Passed {
 	j := &t.mu
 	j.Lock()
 	defer j.Unlock()
-	return Passed{j.settled, j.pinMs, j.hasUnpinned, j.replays}
+	return Passed{j.isKnown, j.settled, j.pinMs, j.hasUnpinned, j.replays}
 }
 
 // Claim announces that a share group needs the records from an offset on, or soon will. No query
@@ -326,24 +326,20 @@ func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isId
 		t.budget.Hold(t.bytesLocked())
 	}
 	// Only further deliveries move the floor of the replays, and they ask for a query themselves.
-	if f.Replays != nil && j.floor < j.mark.PartitionLog {
+	if j.floor < j.mark.PartitionLog {
 		return f.Offset >= j.coveredTo && j.groupsFloor == f.Offset && j.retryIn == 0
 	}
 	return j.older == nil && j.newer == nil && j.groupsFloor == f.Offset && !t.isBlindLocked() &&
 		(j.settled.Staging >= now.Staging || f.HasUnpinned)
 }
 
-// setFloorLocked lowers the groups' floor for the replays, which may be nil.
-func (t *Tracker) setFloorLocked(r *Replays, now Moment) {
+// setFloorLocked lowers the groups' floor for the replays.
+func (t *Tracker) setFloorLocked(r Replays, now Moment) {
 	j := &t.mu
-	if r != nil && (j.replays == nil || j.replays.MarkedTo != r.MarkedTo) {
+	if j.replays.MarkedTo != r.MarkedTo {
 		j.markedAt = now.StagingEnd
 	}
-	j.floor, j.replays = j.groupsFloor, r
-	if r == nil {
-		return
-	}
-	j.floor = min(j.floor, r.from())
+	j.floor, j.replays = min(j.groupsFloor, r.from()), r
 	j.recalledFrom, j.recallingFrom = max(j.recalledFrom, j.floor), max(j.recallingFrom, j.floor)
 	if j.rebuilding != 0 && j.floor > j.restartAt {
 		j.rebuilding = 0 // A new one has less than half as much to read.

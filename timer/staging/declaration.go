@@ -28,7 +28,7 @@ type Declaration struct {
 	// different contents.
 	Content string `json:"content"`
 	// Untraced is like Content without the headers that describe only one request, and is empty if the
-	// record has none. Content keeps them, because version 0.6.0 compares it with a digest of its own.
+	// record has none. Content keeps them, as do the digests that are stored.
 	Untraced string `json:"untraced,omitempty"`
 	// These fields spell out what Rule covers.
 	Times      Timetable `json:"times,omitzero"`

@@ -68,8 +68,6 @@ type Keeping struct {
 	// ID, or 0.
 	UndeliveredEnd func(hash uint64) Offset
 	MayDetach      bool
-	// ReplacesJobs means that a record needs a cutoff. DetachedVoid lets a detached one have it.
-	ReplacesJobs, DetachedVoid bool
 	// FindVoids must assume that the partition has a job with every ID. It may be nil.
 	FindVoids FindVoids
 	// Here has the batch's partition, and the position that its first offset will have.
@@ -107,7 +105,7 @@ func KeepDue(staged batch.Batch, info *Info, k Keeping) (Kept, error) {
 	for id, u := range uses {
 		switch end := k.UndeliveredEnd(HashID([]byte(id))); {
 		case end == 0 || u.lastCancel >= 0:
-		case u.mayReplace || k.ReplacesJobs && !k.DetachedVoid || !k.MayDetach:
+		case u.mayReplace || !k.MayDetach:
 			waitsFor = max(waitsFor, end)
 		default:
 			u.last = math.MaxInt32 // The earlier record keeps the ID.
@@ -179,7 +177,7 @@ func (k *Keeping) rewrite(
 			u.voids, u.detachedAt = o.Voids, e.Delta
 			u.hasDetached, info.Detached = true, append(info.Detached, hash)
 			o.ID, o.ExtraRunOf, o.Superseded, o.Voids = nil, o.ID, nil, 0
-			if u.last == math.MaxInt32 && k.DetachedVoid && k.FindVoids != nil { // No later one has it.
+			if u.last == math.MaxInt32 && k.FindVoids != nil { // No later one has it.
 				o.Voids, info.HasDetachedCutoff = VoidsHere, true
 			}
 			d.Flags |= flagDetached

@@ -20,16 +20,16 @@ const (
 )
 
 // FindVoids returns the Voids of a record that cancels an ID, or that replaces the record with it.
-type FindVoids func(id []byte, cancels bool) Voids
+type FindVoids func(id []byte) Voids
 
 // findVoids sets opts.Voids. find may be nil.
 func (opts *ScheduleOptions) findVoids(find FindVoids) {
 	switch {
 	case find == nil:
 	case opts.Cancel != nil:
-		opts.Voids = find(opts.Cancel, true)
+		opts.Voids = find(opts.Cancel)
 	case opts.ID != nil:
-		opts.Voids = find(opts.ID, false)
+		opts.Voids = find(opts.ID)
 	}
 	if len(opts.Superseded) == 0 {
 		opts.Voids &^= VoidsElsewhere

@@ -41,7 +41,6 @@ func (s *Server) openBackends() httpapi.Backends {
 		ProduceQuota: s.quotaOf(metadata.QuotaProduced), FetchQuota: s.quotaOf(metadata.QuotaFetched),
 		MutationQuota: s.quotaOf(metadata.QuotaMutations), FetchBurst: s.fetchBurst,
 		MayDownload: s.mayDownload,
-		Supports:    func(f metadata.Feature) bool { return s.replicas.Image().Supports(f) },
 	}
 	if s.broker != nil {
 		b.Operations = s.operations()

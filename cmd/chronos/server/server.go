@@ -46,7 +46,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // DrainTimeout is how long Close waits for requests in flight. The client of a request that takes
@@ -447,9 +446,7 @@ func (s *Server) consumerOptions(groupID string) *consumer.Options {
 // shareOptions returns the membership settings of a share group.
 func (s *Server) shareOptions(groupID string) share.Options {
 	limits, image := s.config.Share.Limits(), s.replicas.Image()
-	o := queues.OptionsOf(image.ShareConfig(groupID), &limits, int(s.config.Share.MaxSize))
-	o.StoresStartBound = image.Supports(metadata.FeatureStartBounds)
-	return o
+	return queues.OptionsOf(image.ShareConfig(groupID), &limits, int(s.config.Share.MaxSize))
 }
 
 // openShares starts to serve share groups. On a broker it must run after Coordinators.JoinCluster,

@@ -49,7 +49,8 @@ func FlagError(flags *pflag.FlagSet, err error) error {
 				return Errorf("unknown flag --%s; use --%s instead", name, ours)
 			}
 		}
-		return Errorf("unknown flag --%s; %s", name, Suggest(name, names, "--%s", "see --help"))
+		return Errorf("unknown flag --%s; %s", name,
+			Suggest(name, names, "--%s", "remove it, or see --help"))
 	case errors.As(err, &invalid):
 		return Errorf("--%s %q: %v", invalid.GetFlag().Name, invalid.GetValue(), PlainCause(err))
 	default:

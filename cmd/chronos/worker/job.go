@@ -140,8 +140,7 @@ type job struct {
 	sendAt   time.Duration // the earliest time to repeat that acknowledgement
 	isLeased bool          // whether the lock outlasts its leader; see move.go
 
-	hasLongDelays bool // see share.LeaseStatus
-	isAdrift      bool // whether the lock outlasts the session
+	isAdrift bool // whether the lock outlasts the session
 	// isInDoubt means that a broker may have applied the result without saying so.
 	isInDoubt bool
 
@@ -212,11 +211,6 @@ func (w *worker) handleResult(j *job, result Result) {
 		j.isFinal, result.Summary = false, errCancelled.Error() // That is no sign of an outage.
 	} else {
 		w.applyBrake(j, &result)
-	}
-	// A rejection would lose the job in a group without dead letters, so the failure only says this.
-	if result.RetryAfter > ledger.RetryAfterShort && !j.hasLongDelays {
-		result.Summary = fmt.Sprintf("%s; it may run before its delay of %s has passed, because %v",
-			result.Summary, flagvalue.SpanText(result.RetryAfter), errLongDelay)
 	}
 	w.finish(j, result)
 }

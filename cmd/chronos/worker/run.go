@@ -34,9 +34,6 @@ type Options struct {
 	Timeout     time.Duration // how long a handler may run, or 0 for no limit
 	Count       int64         // number of deliveries after which the worker stops, or 0 for no limit
 	HasNoBrake  bool          // makes the worker ignore Result.Outage
-	// PutOffFor is the delay that the user has chosen for the handler's results, if any. The worker
-	// starts no job for which it could not be honoured.
-	PutOffFor time.Duration
 	// FollowsQueue replaces Timeout with the time limit of the group, if that is a queue.
 	FollowsQueue bool
 	// StopsCancelled aborts a running job when a renewal shows that it has been cancelled.

@@ -292,39 +292,20 @@ func TestTheQueueSetsTheTimeout(t *testing.T) {
 	}
 }
 
-func TestADelayThatTheClusterMayShorten(t *testing.T) {
+func TestAJobIsPutOffForDays(t *testing.T) {
 	const delay = 72 * time.Hour
-	putOff := func(context.Context, *Job) Result {
-		return Result{Status: kgo.AckRelease, Summary: "later", IsPutOff: true, RetryAfter: delay}
-	}
 	simulate(t, 1, 1, func(s *simulation) {
 		s.keepLeases()
 		s.put(0, 1)
-		s.PutOffFor = delay
-		s.start(putOff)
-		if err := <-s.ended; !errors.Is(err, errLongDelay) || len(s.jobs()) != 0 {
-			t.Errorf("%v after %q", err, s.jobs())
-		}
-	})
-	for _, isUpgraded := range []bool{false, true} {
-		simulate(t, 1, 1, func(s *simulation) {
-			s.keepLeases()
-			want := "put off (later; it may run before its delay of 3d has passed"
-			if isUpgraded {
-				for _, b := range s.brokers {
-					b.timeLimit = new(time.Hour)
-				}
-				s.PutOffFor, want = delay, "put off (later)"
-			}
-			s.put(0, 1)
-			s.Count = 1
-			s.start(putOff)
-			if err := <-s.ended; err != nil {
-				t.Error(err)
-			}
-			s.wantLogged(want, 1)
+		s.Count = 1
+		s.start(func(context.Context, *Job) Result {
+			return Result{Status: kgo.AckRelease, Summary: "later", IsPutOff: true, RetryAfter: delay}
 		})
-	}
+		if err := <-s.ended; err != nil {
+			t.Error(err)
+		}
+		s.wantLogged("put off (later)", 1)
+	})
 }
 
 func TestFatalResultStopsAfterTheRunningJobs(t *testing.T) {

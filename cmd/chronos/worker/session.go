@@ -4,16 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
-	"github.com/chronosdb/chronosdb/groups/ledger"
 )
 
 // ackBytesMax limits the acknowledgements of a request to half of the 1 MiB that a broker accepts.
@@ -232,23 +228,15 @@ func (w *worker) handleFetch(s *session, r *request, a *response) {
 		}
 	}
 	asked := r.records
-	hasLongDelays := a.lease != nil && a.lease.HasLongDelays
-	isRefused := a.err == nil && w.PutOffFor > ledger.RetryAfterShort && !hasLongDelays
-	if isRefused {
-		w.stop(fmt.Errorf("--defer-for is %s, but %w", flagvalue.SpanText(w.PutOffFor), errLongDelay))
-	}
 	for _, d := range a.deliveries {
 		j := w.hold(s, d.Job, lease{deliveredAt: w.now, from: r.sentAt, length: s.lock})
 		j.isLeased, j.timeout = a.lease != nil, w.Timeout
-		j.hasLongDelays = hasLongDelays
 		if w.FollowsQueue && j.isLeased && a.lease.IsQueue {
 			j.timeout = a.lease.TimeLimit
 		}
 		switch {
 		case errors.Is(d.err, errGap):
 			w.finish(j, Result{Status: ackGap})
-		case isRefused:
-			w.finish(j, Result{Status: kgo.AckRelease, IsPutOff: true})
 		case d.err != nil || asked == 0: // A server that ignores the strict limit returns more.
 			a.fetchErr = cmp.Or(a.fetchErr, d.err)
 			w.finish(j, Result{Status: kgo.AckRelease})
@@ -259,9 +247,6 @@ func (w *worker) handleFetch(s *session, r *request, a *response) {
 	}
 	w.handleFetchError(s, cmp.Or(a.err, a.fetchErr))
 }
-
-var errLongDelay = errors.New("a delay of more than 24h needs feature level 7; run chronos " +
-	"cluster upgrade")
 
 var errRedelivered = errors.New("the record was delivered again")
 

@@ -245,7 +245,7 @@ func (s *simulation) leaseStatusLocked(node int32) *share.LeaseStatus {
 		return nil
 	}
 	b.hasWarned = b.isStopping
-	status := &share.LeaseStatus{IsStopping: b.isStopping, HasLongDelays: b.timeLimit != nil}
+	status := &share.LeaseStatus{IsStopping: b.isStopping}
 	if b.timeLimit != nil {
 		status.IsQueue, status.TimeLimit = true, *b.timeLimit
 	}

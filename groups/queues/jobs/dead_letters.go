@@ -104,10 +104,8 @@ type redrivesRequest struct {
 func (n *Service) handleRedrives(
 	ctx context.Context, group string, q *redrivesRequest,
 ) (deadletter.Progress, error) {
-	change := q.Change
-	change.MayBeLarge = n.o.Replicas.Image().Supports(metadata.FeatureLargeProgress)
 	return queues.Await(ctx, func(reply func(deadletter.Progress, error)) {
-		n.o.Groups.ChangeRedrives(group, q.Topic, q.Partition, &change, n.now(), reply)
+		n.o.Groups.ChangeRedrives(group, q.Topic, q.Partition, &q.Change, n.now(), reply)
 	})
 }
 

@@ -30,7 +30,7 @@ const (
 var unknownID = jobindex.KeyOf(nil)
 
 // wantedLetters lets a read leave out the other records. It only saves work: the reader must check
-// each record that it gets, and version 0.6.0 sends all of them.
+// each record that it gets.
 type wantedLetters struct {
 	IDs      [][]byte           `json:"IDs,omitempty"`
 	Original *original          `json:"Original,omitempty"`

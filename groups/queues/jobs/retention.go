@@ -254,7 +254,7 @@ func (d *deadLetters) countDropped(
 ) {
 	for _, key := range slices.SortedFunc(maps.Keys(jobs), share.Partition.Compare) {
 		q := expireRequest{key, jobs[key], isLost}
-		if !hasState[key] || !d.n.o.Replicas.Image().Supports(metadata.FeatureDeadJobs) {
+		if !hasState[key] {
 			d.logUncounted(&q, nil)
 		} else if _, err := expireCall.At(d.ctx, d.n.Node, d.n.LeaderOf(key), d.group, &q); err != nil {
 			d.logUncounted(&q, err)

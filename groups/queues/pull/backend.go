@@ -22,8 +22,6 @@ type Backend interface {
 	) (topics []string, isFinal bool, err error)
 	// HasPriorities reports whether a group prefers some of its topics.
 	HasPriorities(group string) bool
-	// CheckDelay returns an error if some leader would shorten a delay that a worker requests.
-	CheckDelay(d time.Duration) error
 	// IsIsolated reports whether this broker has lost contact with the metadata quorum.
 	IsIsolated() bool
 	// Leaders returns the partitions of the topics by leader, always in the same order.

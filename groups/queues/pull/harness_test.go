@@ -112,8 +112,6 @@ func (c *cluster) Topics(_ context.Context, group string, workers []pull.WorkerI
 	return []string{"t"}, false, nil
 }
 
-func (c *cluster) CheckDelay(time.Duration) error { return nil }
-
 func (c *cluster) HasPriorities(string) bool { return false }
 
 func (c *cluster) IsIsolated() bool { return c.isIsolated.Load() }

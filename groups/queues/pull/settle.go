@@ -47,9 +47,6 @@ func (n *Node) Settle(groupID string, c *Caller, all []Settlement) (Settled, err
 	return g.settle(all)
 }
 
-// CheckDelay returns an error if the cluster cannot honour a Failure.RetryAfter yet.
-func (n *Node) CheckDelay(d time.Duration) error { return n.o.Backend.CheckDelay(d) }
-
 // authorize checks the topics of the receipts. It gives the receipt of an unknown topic no lease,
 // so that it cannot take effect if this broker learns of the topic a moment later.
 func (n *Node) authorize(c *Caller, all []Settlement) error {

@@ -52,8 +52,6 @@ type (
 	// MemberRole is held in package cluster while all partitions of a Raft group gain or lose their
 	// leadership.
 	MemberRole one
-	// JournalErasure is replication.eraser.journal. It is held while all logs are written back.
-	JournalErasure one
 	// PartitionCompacting is partition.Partition.compacting. It is held for minutes, while the
 	// partition's other work continues.
 	PartitionCompacting one

@@ -89,8 +89,6 @@ type Inventory struct {
 	// Image is the metadata with all changes in this broker's log, committed or not.
 	Image  ImageSummary                                   `json:"Image"`
 	Groups map[metadata.ReplicaGroupID]*raftgroup.Summary `json:"Groups"`
-	// KnowsTruncations is always true. Without it, 0.6.0 would ask the operator to reset offsets.
-	KnowsTruncations bool `json:"KnowsTruncations"`
 }
 
 // ImageSummary is the part of an image that a recovery plan needs.

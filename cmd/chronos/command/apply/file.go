@@ -332,7 +332,8 @@ func (r *reader) text(f field) (_ string, ok bool) {
 }
 
 func (r *reader) unknown(f field, keys []string) {
-	advice := usage.Suggest(f.key, keys, "%q", "the keys here are "+strings.Join(keys, ", "))
+	advice := usage.Suggest(f.key, keys, "%q",
+		"remove it; the keys here are "+strings.Join(keys, ", "))
 	name := strings.ReplaceAll(f.key, "-", ".")
 	if _, isConfig := metadata.LookupConfig(name); isConfig && slices.Contains(keys, "config") {
 		advice = "write " + name + ` below the key "config"`

@@ -93,7 +93,6 @@ func (s *shareCommand) newWork() *cobra.Command {
 			}
 			defer runner.Close()
 			runner.PutOffCode, runner.PutOffFor = int(deferral.code), deferral.wait
-			flags.putOffFor = deferral.wait
 			return s.runWorker(cmd, &flags, names, runner.Handle)
 		},
 	}
@@ -133,7 +132,7 @@ const stopCancelledFlag = "stop-cancelled"
 // workerFlags holds the flags that chronos share work and chronos share push have in common.
 type workerFlags struct {
 	count, concurrency int64
-	timeout, putOffFor time.Duration
+	timeout            time.Duration
 	hasNoBrake         bool // only chronos share push has a brake
 	stopsCancelled     bool
 }
@@ -194,7 +193,7 @@ func (s *shareCommand) runWorker(
 		Client: client, Clock: s.Clock, Group: group, Topics: names[1:], Handler: handler,
 		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,
 		Signals: requests, Log: log, StopsCancelled: f.stopsCancelled,
-		FollowsQueue: !cmd.Flags().Changed("timeout"), PutOffFor: f.putOffFor,
+		FollowsQueue:  !cmd.Flags().Changed("timeout"),
 		DeliveryLimit: func(ctx context.Context) int { return deliveryLimit(ctx, client, group) },
 	}))
 }

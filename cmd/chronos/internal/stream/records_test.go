@@ -82,7 +82,7 @@ func TestJSONLines(t *testing.T) {
 
 		`{"key":"k"}`:                       "1: the record has no value",
 		`null`:                              "1: the record has no value",
-		`{"order":7}`:                       `1: unknown field "order"; the fields are topic, `,
+		`{"order":7}`:                       `1: unknown field "order"; remove it; the fields are topic, `,
 		`{"value":{"order":7}}`:             "1: value must be a string, not an object",
 		`{"value":"a","value_base64":""}`:   "1: give value or value_base64, not both",
 		`{"value":"a","key_base64":"?"}`:    "1: key_base64 is not standard base64",

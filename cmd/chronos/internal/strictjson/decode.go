@@ -93,7 +93,7 @@ func explainFields(path string, object jsontext.Value, t reflect.Type) error {
 		i := slices.IndexFunc(names, func(known string) bool { return strings.EqualFold(known, name) })
 		if i < 0 {
 			return fmt.Errorf("unknown field %.*q; %s", shownRunesMax, prefix+name,
-				usage.Suggest(name, names, "%q", "the fields are "+strings.Join(names, ", ")))
+				usage.Suggest(name, names, "%q", "remove it; the fields are "+strings.Join(names, ", ")))
 		}
 		if isGiven[i] { // in another letter case
 			return Repeated(prefix + names[i])

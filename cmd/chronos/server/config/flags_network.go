@@ -117,7 +117,6 @@ func (o *OAuth) issuerFlags() []setting {
 			"claims that hold the user's groups, for ACLs with Group: principals"),
 		newFlag("oauth-scope", optionalText(&o.Scope, flagvalue.ListKind),
 			"scopes that a token must all have, in scope or scp"),
-		strictFlag(),
 	}
 }
 

@@ -35,21 +35,6 @@ type OAuth struct {
 	JWKSTokenFile      string
 	// MoreIssuers is the text of --oauth-more-issuers, and Prefix is set only in its entries.
 	MoreIssuers, Prefix string
-	Strict              bool // has no effect, because the checks of 0.6.0's option always apply
-}
-
-// strictFlag accepts the line that chronos secure of 0.6.0 has written into each configuration.
-func strictFlag() setting {
-	value := flagvalue.Boolean(new(true))
-	parse := value.Parse
-	value.Parse = func(text string) (bool, error) {
-		if isOn, _ := parse(text); !isOn {
-			return false, errors.New("ID tokens and tokens that are not valid yet are always refused; " +
-				"remove the setting, send access tokens, and synchronize the clocks")
-		}
-		return true, nil
-	}
-	return &row{name: oauthFlagPrefix + "strict", value: value, isSwitch: true, isHidden: true}
 }
 
 // KeysFile returns the path in a JWKSURL such as file:///etc/keys.json, or "" for another URL.
@@ -128,9 +113,8 @@ func issuerOf(entry map[string]string) (OAuth, error) {
 	for _, key := range slices.Sorted(maps.Keys(entry)) {
 		flag := f.Lookup(oauthFlagPrefix + key)
 		if flag == nil {
-			names := slices.DeleteFunc(usage.FlagNames(f), func(n string) bool { return f.Lookup(n).Hidden })
-			return o, fmt.Errorf("unknown key %q; the keys are %s", key,
-				strings.ReplaceAll(strings.Join(names, ", "), oauthFlagPrefix, ""))
+			return o, fmt.Errorf("unknown key %q; remove it; the keys are %s", key,
+				strings.ReplaceAll(strings.Join(usage.FlagNames(f), ", "), oauthFlagPrefix, ""))
 		}
 		if isPEM(entry[key]) {
 			return o, fmt.Errorf("%s %s", key, pemAdvice)
@@ -162,7 +146,6 @@ func (o *OAuth) checkKeySource(flag string) error {
 func (c *Config) checkOAuth() error {
 	const required = "--oauth-issuer and --oauth-audience"
 	o, unset := c.Security.OAuth, Default().Security.OAuth
-	unset.Strict = o.Strict // A program may set it without an issuer.
 	switch isSet := o != unset; {
 	case !isSet && slices.Contains(c.Security.mechanismList(), auth.OAuthBearer):
 		return usage.Errorf("OAUTHBEARER needs %s; give them, or remove it from --sasl-mechanisms",

@@ -45,7 +45,7 @@ oauth-more-issuers:
     issuer: https://k.example
     jwks-url: file:///keys.json
     prefix: "k8s:"
-  - {oauth-issuer: j, audience: 007, prefix: j/, principal-claim: [x, y], strict: yes}
+  - {oauth-issuer: j, audience: 007, prefix: j/, principal-claim: [x, y]}
 `)
 	if err != nil || !slices.Equal(all[1:], want) || all[0].Audience != "a,b" || all[1].KeysFile() != "/keys.json" {
 		t.Errorf("got %+v, %v", all, err)
@@ -58,9 +58,8 @@ oauth-more-issuers:
 		"oauth-more-issuers: [{issuer: j, audience: a}]":   "prefix are required",
 		entry + "group-claim: g}]":                         `entry 1: unknown key "group-claim"`,
 		entry + "issuer: k}]":                              "must appear once",
-		entry + "strict: false}]":                          "strict: ID tokens",
-		"oauth-strict: true":                               "<nil>",
-		"oauth-strict: false":                              "always refused; remove the setting",
+		entry + "strict: true}]":                           `entry 1: unknown key "strict"; remove it`,
+		"oauth-strict: true":                               `: unknown key "oauth-strict"; delete this line`,
 		entry + "jwks-url: 'file:k', jwks-token-file: t}]": "has no effect",
 		"super-users: Group:ops":                           "--oauth-groups-claim",
 		"oauth-groups-claim: g\nsuper-users: Group:*":      "does not support Group:*",

@@ -16,7 +16,6 @@ type row struct {
 	name, help string
 	value      pflag.Value // parses the text, checks its bounds, and sets the field
 	isSwitch   bool        // needs no value on the command line
-	isHidden   bool        // is left out of the help and the manual
 	reset      func()      // gives the field its default; nil if that is the zero value
 	configs    []flagConfig
 }
@@ -51,7 +50,6 @@ func (r *row) config(name string, kind metadata.ConfigType) *row {
 
 func (r *row) register(f *pflag.FlagSet) {
 	flag := f.VarPF(r.value, r.name, "", r.help)
-	flag.Hidden = r.isHidden
 	if r.isSwitch {
 		flag.NoOptDefVal = "true"
 	}

@@ -62,7 +62,7 @@ func TestFileErrorsNameTheLine(t *testing.T) {
 		defaults + "  retention:\n    ms: 1\n": `c.yaml:3: key "topic-defaults" needs a map of topic configs`,
 		"peers:\n  - 1@a.test:1\n  - [2]\n":    `c.yaml:3: key "peers" needs a list of brokers, such as [1@`,
 		"node-id: 4\n\ttick-ms: 4\n":           "c.yaml:2: this line is indented with a tab",
-		"node-id: 4\ncolour: red\n":            `c.yaml:2: unknown key "colour"; the keys are the flags`,
+		"node-id: 4\ncolour: red\n":            `c.yaml:2: unknown key "colour"; delete this line; the keys are the flags`,
 	} {
 		for _, text := range savedForms(file) {
 			if _, err := configureFile(t, text); err == nil || !strings.Contains(err.Error(), want) {

@@ -36,8 +36,6 @@ type Backends struct {
 	FetchBurst func(principal, clientID string) int
 	// MayDownload reports whether a topic, or any topic for "", may have records in remote storage.
 	MayDownload func(topic string) bool
-	// Supports reports whether the feature level has a feature.
-	Supports func(metadata.Feature) bool
 }
 
 // Quota charges an amount to a client, and returns how long it must wait before its next request.

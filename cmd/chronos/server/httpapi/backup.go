@@ -137,7 +137,7 @@ func takeCut(c *call) (any, error) {
 		return nil, cutProblem(err)
 	}
 	known, unstated := strconv.Atoi(c.request.Header.Get(LevelHeader))
-	if unstated == nil && known < metadata.FeatureLevel {
+	if unstated == nil && known >= metadata.LowestLevel && known < metadata.FeatureLevel {
 		taken.Metadata, taken.TopicDefaults, err = metadata.Understate(taken.Metadata,
 			taken.TopicDefaults, known)
 	}

@@ -37,7 +37,7 @@ func TestBodyErrorsNameTheFieldAndTheType(t *testing.T) {
 		{move, `{"Topic":["orders"]}`, "topic must be a string, not an array"},
 		{move, `{"in":true}`, "in must be a string, not true"},
 		{move, `{"due_to":253402300800000}`, `due_to: "253402300800000" is after the year 9999; use an earlier time`},
-		{"/v1/schedules/orders/0/3.0.0/move", `{"when":1}`, `unknown field "when"; the fields are due, in`},
+		{"/v1/schedules/orders/0/3.0.0/move", `{"when":1}`, `unknown field "when"; remove it; the fields are due, in`},
 		{"/v1/cluster/upgrade", `{"lost":2}`, "lost must be an array, not the number 2"},
 		{"/v1/cluster/recover", `{"lost":[2, "3"]}`, `lost[1] must be an integer, not the string "3"`},
 		{"/v1/shares/mailers/reset", `{"dry_run":"yes"}`, `dry_run must be true or false, not the string "yes"`},

@@ -14,9 +14,7 @@ const EndedPath = "/v1/schedules/ended"
 
 // EndedResponse is the response of EndedPath.
 type EndedResponse struct {
-	// Remembers is always true. Clients of version 0.6.0 require it.
-	Remembers bool         `json:"remembers"`
-	Ended     *EndedRecord `json:"ended,omitempty"`
+	Ended *EndedRecord `json:"ended,omitempty"`
 }
 
 // EndedRecord has the last declaration of a recurring record that has had its last run.
@@ -52,7 +50,7 @@ func showEnded(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	response := EndedResponse{Remembers: true}
+	var response EndedResponse
 	found, err := c.Schedules.FindEnded(c.ctx, f.Topic, f.ID)
 	if found == nil {
 		return response, err

@@ -48,7 +48,7 @@ func TestJobResponses(t *testing.T) {
 		{`POST /v1/shares/idle/redrive {"key":"secret-key","dry_run":true}`, "Redriven", `"matched":0`},
 		{"GET /v1/schedules/jobs?topic=orders&id=invoice-7", "CancelledJobs", `{"dropped":1,"running":0,"queues":[{"group":`},
 		{"GET /v1/schedules/jobs?topic=orders&id=invoice-7", "CancelledJobs", `"ready":0,"running":0,"retrying":1,`},
-		{"GET /v1/schedules/ended?topic=orders&id=invoice-7", "Ended", `{"remembers":true}`},
+		{"GET /v1/schedules/ended?topic=orders&id=invoice-7", "Ended", `{}`},
 		{"POST " + idleLimits + ` {"unique":true}`, "ShareSettings", `"unique":true`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"invoice-7"}`, "Many", `"jobs":{"dropped":1,`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"invoice-7","key":"k"}`, "Many", "!jobs"},

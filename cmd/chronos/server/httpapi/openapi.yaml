@@ -302,7 +302,7 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Ended" }
-              example: { remembers: true, ended: { partition: 0, every_ms: 86400000, count: 3, runs: 3, kept_until_ms: 1833321600000 } }
+              example: { ended: { partition: 0, every_ms: 86400000, count: 3, runs: 3, kept_until_ms: 1833321600000 } }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/schedules/jobs:
@@ -3444,9 +3444,7 @@ components:
         note: { $ref: "#/components/schemas/Note" }
     Ended:
       type: object
-      required: [remembers]
       properties:
-        remembers: { type: boolean, description: Always true }
         ended:
           type: object
           description: The last declaration. Absent if the record is pending, cancelled or unknown
@@ -4691,7 +4689,6 @@ components:
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
-        replace_jobs: { type: boolean, deprecated: true, description: "Has no effect, and must not be false" }
         workflows: { type: boolean, description: Make it a queue for the runs of workflows }
         retention: { type: string, description: "How long a workflow queue keeps a run after its end. A new queue has 7d" }
         update: { type: boolean, description: Let the given fields replace existing settings. Fewer partitions or other replicas still conflict }
@@ -5088,7 +5085,6 @@ components:
         key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
-        replace_jobs: { type: boolean, deprecated: true, description: "Has no effect, and must not be false" }
         retention: { type: string, description: "How long a workflow queue keeps a run after its end. A new queue has 7d" }
         workflows: { type: boolean, description: "It is fixed when a queue is created, so a change refuses it" }
         dry_run: { type: boolean, description: Only validate the change }

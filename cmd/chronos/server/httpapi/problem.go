@@ -138,7 +138,7 @@ func problemOf(err error) *Problem {
 		return problemf(kindTooLarge, "%v", err)
 	case errors.Is(err, pending.ErrStale):
 		return problemf(kindStale, "%v", err)
-	case errors.Is(err, ingest.ErrRefused), errors.Is(err, pending.ErrNoPreview):
+	case errors.Is(err, ingest.ErrRefused):
 		return problemf(kindRefused, "%v", err)
 	case errors.Is(err, ingest.ErrUnavailable), errors.Is(err, partition.ErrSiblingOffline):
 		return problemf(kindUnavailable, "%v", err)

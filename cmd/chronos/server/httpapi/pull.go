@@ -202,12 +202,9 @@ func receiveJobs(c *call) (any, error) {
 	if body.Complete != nil {
 		out.Results = completed.merge(d.Settled)
 	}
-	namesParents := c.Supports != nil && c.Supports(metadata.FeatureChains)
 	for i := range d.Jobs {
 		out.Jobs[i] = receivedJobOf(&d.Jobs[i], receipts)
-		if namesParents {
-			out.Jobs[i].Parent = parentOf(&d.Jobs[i])
-		}
+		out.Jobs[i].Parent = parentOf(&d.Jobs[i])
 	}
 	c.addRuns(&out.Received, d.Jobs)
 	return out, nil

@@ -184,14 +184,10 @@ func (c *call) retryDelay(field string, s *span) (time.Duration, error) {
 	if s == nil {
 		return 0, nil
 	}
-	const held = "The job is unchanged: send a shorter delay, or fail it as final"
 	d := time.Duration(*s)
 	if d > ledger.RetryAfterMax {
-		return 0, invalidf("%s is %s, and the limit is %s. %s", field, flagvalue.SpanText(d),
-			flagvalue.SpanText(ledger.RetryAfterMax), held)
-	}
-	if err := c.Workers.CheckDelay(d); err != nil {
-		return 0, invalidf("%s is %s: %v. %s", field, flagvalue.SpanText(d), err, held)
+		return 0, invalidf("%s is %s, and the limit is %s. The job is unchanged: send a shorter delay, "+
+			"or fail it as final", field, flagvalue.SpanText(d), flagvalue.SpanText(ledger.RetryAfterMax))
 	}
 	return d, nil
 }

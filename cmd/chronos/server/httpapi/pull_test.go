@@ -41,8 +41,6 @@ func (*endlessJobs) Topics(context.Context, string, []pull.WorkerID) ([]string, 
 
 func (*endlessJobs) IsIsolated() bool { return false }
 
-func (*endlessJobs) CheckDelay(time.Duration) error { return nil }
-
 func (*endlessJobs) HasPriorities(string) bool { return false }
 
 func (*endlessJobs) Leaders([]string) map[int32][]share.Partition {

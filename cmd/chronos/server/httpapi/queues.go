@@ -72,7 +72,8 @@ func onNewQueue(c *call) error {
 func (q *newQueue) set(field string, value json.RawMessage) error {
 	flag := q.flags.Lookup(strings.ReplaceAll(field, "_", "-"))
 	if flag == nil || strings.Contains(field, "-") {
-		return invalidf("unknown field %.40q; the fields are %s", field, strings.Join(q.fields(), ", "))
+		return invalidf("unknown field %.40q; remove it; the fields are %s", field,
+			strings.Join(q.fields(), ", "))
 	}
 	if field == "backoff" && value[0] == '[' {
 		return invalidf("backoff is a list; give the first wait, which the backoff factor multiplies " +

@@ -87,7 +87,7 @@ func (v value) fields(known ...string) (fields, error) {
 		switch _, isRepeated := all[name]; {
 		case !slices.Contains(known, name):
 			return invalidf("unknown field %.60q; %s", v.child(given, nil).name,
-				usage.Suggest(given, known, "%q", "the fields are "+strings.Join(known, ", ")))
+				usage.Suggest(given, known, "%q", "remove it; the fields are "+strings.Join(known, ", ")))
 		case isRepeated:
 			return invalidf("%v", strictjson.Repeated(field.name))
 		case string(raw) == "null" && name == "value" && slices.Contains(known, "tombstone"):

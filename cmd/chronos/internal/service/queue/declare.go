@@ -230,8 +230,8 @@ func (p *Part) after() current {
 	return c
 }
 
-// neverReset has a topic's shape, the configs that hold an operator's work in progress, and the
-// replacement of jobs. That has no effect at level 7, and a reset would turn it off at level 6.
+// neverReset has a topic's shape, the configs that hold an operator's work in progress, and a
+// stored config without any effect, which would only cause a warning at each declaration.
 var neverReset = []string{
 	SettingPartitions, SettingReplicas, metadata.ConfigSharePaused,
 	metadata.ConfigThrottledLeaders, metadata.ConfigThrottledFollowers,

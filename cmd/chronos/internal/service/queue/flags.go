@@ -45,7 +45,7 @@ type options struct {
 	retention            time.Duration // of dead letters
 	lock, timeout        time.Duration
 	limits               Limits
-	replacesJobs, dryRun bool
+	dryRun               bool
 	holdsRuns            bool
 	runRetention         time.Duration
 	// declared is the zero value unless the settings come from a file.
@@ -93,9 +93,6 @@ func (o *options) register(f *pflag.FlagSet) {
 		r.register(f)
 	}
 	o.registerWorkflows(f)
-	// The libraries of 0.6.0 send it, and a cluster at that feature level still needs it.
-	f.BoolVar(&o.replacesJobs, "replace-jobs", false, "")
-	f.Lookup("replace-jobs").Hidden = true
 	commonflag.DryRun(f, &o.dryRun)
 }
 
@@ -163,9 +160,6 @@ func (o *options) check(name string) error {
 	mayBeGroup := o.isChange && o.group == name
 	if err := checkName(name); err != nil && !mayBeGroup {
 		return err
-	}
-	if o.flags.Changed("replace-jobs") && !o.replacesJobs {
-		return usage.Errorf("--replace-jobs cannot be false: %s", metadata.AlwaysReplaces)
 	}
 	if err := o.checkWorkflows(); err != nil {
 		return err
@@ -240,11 +234,6 @@ func (o *options) topicSettings() []setting {
 		o.chosen("partitions", SettingPartitions, o.partitions),
 		{name: metadata.ConfigRetentionWaits, value: "true", isRequired: true, isHarmless: true},
 		deletesOnly,
-	}
-	if o.flags.Changed("replace-jobs") {
-		s := o.chosen("replace-jobs", metadata.ConfigScheduleReplaceJobs, o.replacesJobs)
-		s.isHarmless = true
-		all = append(all, s)
 	}
 	return slices.Concat(all, o.workflowSettings(), o.replicaSettings())
 }

@@ -26,7 +26,7 @@ var flagsOfConfigs = func() map[string]string {
 
 // Key returns the key with which a file writes a setting of a part, or "" if it writes the config.
 func (p *Plan) Key(one *Part, name string) string {
-	switch isQueue := p.Group.wanted != nil; {
+	switch {
 	case slices.ContainsFunc(one.wanted, func(s setting) bool { return s.key == name }):
 	case one == &p.Group:
 		return flagsOfConfigs[name]
@@ -34,8 +34,6 @@ func (p *Plan) Key(one *Part, name string) string {
 		// The default deletes no dead job, but the key with the same value would.
 		(one.Action != ActionCreate || one.Settings[metadata.ConfigRetentionWaits] != ""):
 		return "dead-letter-retention"
-	case one == &p.Topic && isQueue && name == metadata.ConfigScheduleReplaceJobs:
-		return "replace-jobs"
 	}
 	return ""
 }
