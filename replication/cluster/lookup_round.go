@@ -194,7 +194,7 @@ func (rs *rounds) send() {
 	for _, node := range slices.Sorted(maps.Keys(all)) {
 		r := all[node]
 		_, r.sentAt = rs.b.o.Clock.Read()
-		roundMethod.send(r.call, &r.request)
+		r.call.send(roundMethod.Name, roundMethod.Timeout, &r.request)
 	}
 }
 

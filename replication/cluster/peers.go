@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -107,6 +106,8 @@ func (m Method[Q, A]) Handle(p *Peers, fn func(ctx context.Context, req *Q) (A, 
 	}
 }
 
+var errSingleNode = fmt.Errorf("%w: this server is a single node", ErrNoResponse)
+
 // direct returns the function that responds for a node without the transport, or nil.
 func (m Method[Q, A]) direct(p *Peers, node int32) func(context.Context, *Q) (A, error) {
 	if fn, ok := p.handlers.Load(m.Name); ok && node == p.self {
@@ -115,9 +116,7 @@ func (m Method[Q, A]) direct(p *Peers, node int32) func(context.Context, *Q) (A,
 	if p.b != nil {
 		return nil
 	}
-	return func(context.Context, *Q) (none A, _ error) {
-		return none, fmt.Errorf("%w: this server is a single node", ErrNoResponse)
-	}
+	return func(context.Context, *Q) (none A, _ error) { return none, errSingleNode }
 }
 
 // At runs the method on one node, and waits for the response.
@@ -131,8 +130,13 @@ func (m Method[Q, A]) At(ctx context.Context, p *Peers, node int32, req *Q) (A, 
 // Each sends each node its request, in the order of their IDs. It neither blocks nor starts a
 // goroutine, so a simulation can use it. A direct call runs only when the caller waits.
 func (m Method[Q, A]) Each(p *Peers, requests map[int32]*Q) Calls[A] {
+	nodes := make([]int32, 0, len(requests))
+	for node := range requests { // Each method would get its own copy of maps.Keys.
+		nodes = append(nodes, node)
+	}
+	slices.Sort(nodes)
 	var all Calls[A]
-	for _, node := range slices.Sorted(maps.Keys(requests)) {
+	for _, node := range nodes {
 		one, req := nodeCall[A]{node: node}, requests[node]
 		if fn := m.direct(p, node); fn != nil {
 			one.direct = func(ctx context.Context) (A, error) { return fn(ctx, req) }

@@ -89,87 +89,114 @@ type pendingCall struct {
 	response *rpcResponse // set before done is closed; nil if none arrived
 }
 
+// A program has a copy of each generic function for each method. Those functions therefore only
+// convert the types, and leave the work to plain ones.
+
 // Serve registers fn as the method's handler. Each call runs on its own goroutine, and must return
 // soon after ctx is done.
 func (m Method[Q, A]) Serve(b *Broker, fn func(ctx context.Context, req *Q) (A, error)) {
-	b.calls.mu.Lock()
-	defer b.calls.mu.Unlock()
-	b.calls.mu.handlers[m.Name] = func(call *rpcRequest) *rpcResponse {
-		ctx, cancel := context.WithTimeout(b.ctx, cmp.Or(m.Timeout, callTimeout))
+	handle := func(ctx context.Context, r *rpcRequest) (any, error) {
+		req := new(Q)
+		err := r.decode(req)
+		if err == nil && m.CheckRequest != nil {
+			err = m.CheckRequest(req)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return fn(ctx, req)
+	}
+	b.calls.register(m.Name, m.Errors, m.Timeout, handle)
+}
+
+func (c *calls) register(
+	name string, kinds []WireError, timeout time.Duration,
+	fn func(context.Context, *rpcRequest) (any, error),
+) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.handlers[name] = func(req *rpcRequest) *rpcResponse {
+		ctx, cancel := context.WithTimeout(c.b.ctx, cmp.Or(timeout, callTimeout))
 		defer cancel()
-		if b.o.Await != nil {
+		if c.b.o.Await != nil {
 			// Await is set only in manual mode, in which a simulation drives all brokers from one goroutine.
 			// A handler that blocked on ctx would stop the simulation, so it gets a cancelled context.
 			cancel()
 		}
-		req, resp := new(Q), &rpcResponse{}
-		var err error
-		if bulk, isBulk := any(req).(*Bulk); isBulk {
-			bulk.Data = call.Data
-		} else {
-			err = exactjson.Unmarshal(call.Body, req)
-		}
-		if err == nil && m.CheckRequest != nil {
-			err = m.CheckRequest(req)
-		}
-		var result A
-		if err == nil {
-			result, err = fn(ctx, req)
-		}
-		if bulk, isBulk := any(result).(Bulk); err == nil && isBulk {
-			resp.bulk = &bulk
-		} else if err == nil {
-			resp.Body, err = exactjson.MarshalUnescaped(result)
-		}
-		if err != nil {
-			resp.Error = err.Error()
-		}
-		for _, kind := range m.Errors {
-			if errors.Is(err, kind.Err) {
-				resp.Kinds = append(resp.Kinds, kind.Name)
-			}
-		}
-		return resp
+		result, err := fn(ctx, req)
+		return responseOf(result, err, kinds)
 	}
+}
+
+func (r *rpcRequest) decode(into any) error {
+	if bulk, isBulk := into.(*Bulk); isBulk {
+		bulk.Data = r.Data
+		return nil
+	}
+	return exactjson.Unmarshal(r.Body, into)
+}
+
+func responseOf(result any, err error, kinds []WireError) *rpcResponse {
+	resp := &rpcResponse{}
+	if bulk, isBulk := result.(Bulk); err == nil && isBulk {
+		resp.bulk = &bulk
+	} else if err == nil {
+		resp.Body, err = exactjson.MarshalUnescaped(result)
+	}
+	if err != nil {
+		resp.Error = err.Error()
+	}
+	for _, kind := range kinds {
+		if errors.Is(err, kind.Err) {
+			resp.Kinds = append(resp.Kinds, kind.Name)
+		}
+	}
+	return resp
 }
 
 // Call is an RPC in flight.
 type Call[A any] struct {
+	outgoing
+	check func(resp A) error // may be nil
+}
+
+// outgoing is the part of a Call that does not depend on its types.
+type outgoing struct {
 	b       *Broker
 	pending *pendingCall
 	errors  []WireError
-	check   func(resp A) error // may be nil
 }
 
 // Begin sends a request to a broker, which may be the local one. It never blocks.
 func (m Method[Q, A]) Begin(b *Broker, node int32, req *Q) *Call[A] {
 	c := m.newCall(b, node)
-	m.send(c, req)
+	c.send(m.Name, m.Timeout, req)
 	return c
 }
 
 // newCall returns a call that can be waited for before its request is known.
 func (m Method[Q, A]) newCall(b *Broker, node int32) *Call[A] {
-	return &Call[A]{b, &pendingCall{node: node, done: make(chan struct{})}, m.Errors, m.CheckResponse}
+	pending := &pendingCall{node: node, done: make(chan struct{})}
+	return &Call[A]{outgoing{b, pending, m.Errors}, m.CheckResponse}
 }
 
-func (m Method[Q, A]) send(c *Call[A], req *Q) {
-	c.pending.deadline = c.b.now() + ticksIn(cmp.Or(m.Timeout, callTimeout)+time.Second)
-	if bulk, isBulk := any(req).(*Bulk); isBulk {
-		c.b.calls.begin(c.pending, &rpcRequest{Method: m.Name, Data: bulk.Data})
+func (c *outgoing) send(method string, timeout time.Duration, req any) {
+	c.pending.deadline = c.b.now() + ticksIn(cmp.Or(timeout, callTimeout)+time.Second)
+	if bulk, isBulk := req.(*Bulk); isBulk {
+		c.b.calls.begin(c.pending, &rpcRequest{Method: method, Data: bulk.Data})
 	} else if body, err := exactjson.MarshalUnescaped(req); err != nil {
 		c.pending.response = &rpcResponse{Error: err.Error()}
 		close(c.pending.done)
 	} else {
-		c.b.calls.begin(c.pending, &rpcRequest{Method: m.Name, Body: body})
+		c.b.calls.begin(c.pending, &rpcRequest{Method: method, Body: body})
 	}
 }
 
 // Done returns a channel that is closed when the call has completed or been abandoned.
-func (c *Call[A]) Done() <-chan struct{} { return c.pending.done }
+func (c *outgoing) Done() <-chan struct{} { return c.pending.done }
 
 // Err returns the call's error. It may be called only after Done is closed.
-func (c *Call[A]) Err() error {
+func (c *outgoing) Err() error {
 	switch resp := c.pending.response; {
 	case resp == nil && c.pending.node == topology.NoNode:
 		return fmt.Errorf("%w: no leader is known", ErrNoResponse)
@@ -197,35 +224,58 @@ func (c *Call[A]) Wait(ctx context.Context) (A, error) { return c.WaitFor(ctx, t
 // WaitFor is like Wait, but gives up after d. It returns a response that has already arrived even
 // if d is not positive.
 func (c *Call[A]) WaitFor(ctx context.Context, d time.Duration) (result A, err error) {
-	err = c.b.wait(ctx, c.pending.done, max(d, 0))
+	if err := c.await(ctx, d); err != nil {
+		return result, err
+	}
+	return c.result()
+}
+
+// await returns nil if Done is closed.
+func (c *outgoing) await(ctx context.Context, d time.Duration) error {
+	err := c.b.wait(ctx, c.pending.done, max(d, 0))
 	select {
 	case <-c.pending.done:
-		return c.result()
+		return nil
 	default:
 		if errors.Is(err, errTimeout) {
 			err = fmt.Errorf("%w: broker %d is too slow", ErrNoResponse, c.pending.node)
 		}
-		return result, err
+		return err
 	}
 }
 
 // result decodes and validates the response. It may be called only after Done is closed.
-func (c *Call[A]) result() (result A, err error) {
-	if err := c.Err(); err != nil {
-		return result, err
+func (c *Call[A]) result() (none A, _ error) {
+	var result A
+	check := func() error {
+		if c.check == nil {
+			return nil
+		}
+		return c.check(result)
 	}
-	if bulk, isBulk := any(&result).(*Bulk); isBulk && c.pending.response.bulk != nil {
-		*bulk = *c.pending.response.bulk
-		return result, nil
-	}
-	if err = exactjson.Unmarshal(c.pending.response.Body, &result); err == nil && c.check != nil {
-		err = c.check(result)
-	}
-	if err != nil {
-		return *new(A), fmt.Errorf("%w: invalid response from broker %d: %v", ErrNoResponse,
-			c.pending.node, err.Error())
+	if err := c.decode(&result, check); err != nil {
+		return none, err
 	}
 	return result, nil
+}
+
+func (c *outgoing) decode(into any, check func() error) error {
+	if err := c.Err(); err != nil {
+		return err
+	}
+	if bulk, isBulk := into.(*Bulk); isBulk && c.pending.response.bulk != nil {
+		*bulk = *c.pending.response.bulk
+		return nil
+	}
+	err := exactjson.Unmarshal(c.pending.response.Body, into)
+	if err == nil {
+		err = check()
+	}
+	if err != nil {
+		return fmt.Errorf("%w: invalid response from broker %d: %v", ErrNoResponse, c.pending.node,
+			err.Error())
+	}
+	return nil
 }
 
 // remoteError is an error returned by another broker.

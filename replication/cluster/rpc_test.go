@@ -55,7 +55,7 @@ func TestErrorsAreIdentifiedByWireName(t *testing.T) {
 	}
 
 	known := []WireError{{Name: "fixed", Err: received}, {Name: "other", Err: unrelated}}
-	err := (&Call[struct{}]{pending: &pendingCall{response: reply}, errors: known}).Err()
+	err := (&outgoing{pending: &pendingCall{response: reply}, errors: known}).Err()
 	if !errors.Is(err, received) || errors.Is(err, unrelated) || err.Error() != "context: one wording" {
 		t.Errorf("received %#v, want the sender's message and only the error with the same wire name", err)
 	}

@@ -129,15 +129,12 @@ func gatherHistories[Q any](
 	ctx context.Context, c *Operations, s scope, op fanOut[Q, []partitionHistory], body Q, id string,
 	at historyCursor,
 ) ([]History, error) {
-	g, err := op.begin(ctx, c, s, body)
-	if err == nil {
-		err = g.runPartial(ctx, leaderTimeout)
-	}
-	if err != nil {
+	g := op.newGathering(c, s, body)
+	if err := g.runPartial(ctx, leaderTimeout); err != nil {
 		return nil, err
 	}
 	parts := map[metadata.PartitionNumber]partitionHistory{}
-	for _, part := range slices.Concat(g.responses...) {
+	for _, part := range slices.Concat(responsesOf[[]partitionHistory](g)...) {
 		parts[part.Number] = part
 	}
 	partOf := func(t *metadata.Topic, i int32) partitionHistory {

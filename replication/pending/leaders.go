@@ -75,18 +75,23 @@ func (s scope) each(image *metadata.Image, visit func(t *metadata.Topic, index i
 	return err
 }
 
-// request asks the leader of some Raft groups to handle their partitions in a scope.
+// request asks a leader to run an operation.
 type request[Q any] struct {
+	target
+	Body Q `json:"What"`
+}
+
+// target has the partitions that the leader of some Raft groups is asked to handle.
+type target struct {
 	Scope   scope                     `json:"Scope"`
 	Version metadata.Version          `json:"Version"` // the metadata version that the sender used
 	Groups  []metadata.ReplicaGroupID `json:"Groups"`
-	Body    Q                         `json:"What"`
 	// Done lists, in order, the partitions that have responded before a regroup put them into Groups.
 	Done []metadata.PartitionNumber `json:"Done,omitempty"`
 }
 
 // each visits the partitions in the scope that have not responded yet.
-func (q *request[Q]) each(image *metadata.Image, visit func(t *metadata.Topic, index int32)) error {
+func (q *target) each(image *metadata.Image, visit func(t *metadata.Topic, index int32)) error {
 	return q.Scope.each(image, func(t *metadata.Topic, index int32) {
 		if _, isDone := slices.BinarySearch(q.Done, t.Partitions[index].Number); !isDone {
 			visit(t, index)
@@ -101,7 +106,8 @@ func hasDeleted(image *metadata.Image, groups []metadata.ReplicaGroupID) bool {
 	})
 }
 
-// fanOut is an operation that each leader runs on its own partitions.
+// fanOut is an operation that each leader runs on its own partitions. Each operation has its own
+// copy of these methods, so they only convert the types, and a gathering does the work.
 type fanOut[Q, A any] struct {
 	name string
 	do   func(ctx context.Context, n *leaderView, body Q) (A, error)
@@ -119,36 +125,9 @@ func (e fanOut[Q, A]) method() cluster.Method[request[Q], A] {
 func (e fanOut[Q, A]) gather(
 	ctx context.Context, c *Operations, s scope, body Q,
 ) ([]A, Gaps, error) {
-	g, err := e.begin(ctx, c, s, body)
-	if err != nil {
-		return nil, Gaps{}, err
-	}
-	if g.b == nil {
-		g.runAlone(ctx)
-	} else if err := g.b.Retry(ctx, leaderTimeout, func() bool { return g.round(ctx) }); err != nil {
-		return g.responses, g.gaps, err
-	}
-	if g.err == nil && len(g.remaining) > 0 {
-		first := slices.Min(slices.Collect(maps.Keys(g.remaining)))
-		g.err = fmt.Errorf("%w: partition %s has no reachable leader; run chronos cluster status to "+
-			"see which brokers are down", ErrUnavailable, g.remaining[first])
-	}
-	return g.responses, g.gaps, g.err
-}
-
-// runAlone replaces the rounds on a single node, which has no leader to wait for. Nothing can take
-// over an offline partition there, so the operation serves the others.
-func (g *gathering[Q, A]) runAlone(ctx context.Context) {
-	n := g.c.newLeaderView(g.image)
-	_ = g.request.each(g.image, func(t *metadata.Topic, index int32) { // The plan had no error.
-		p, err := g.c.peers.Leading(t.ID, index)
-		n.parts[t.Partitions[index].Number] = ledPartition{p, err}
-		if errors.Is(err, partition.ErrOffline) && !t.Internal && len(g.gaps.Offline) < offlineNamedMax {
-			g.gaps.Offline = append(g.gaps.Offline, fmt.Sprintf("%s-%d", t.Name, index))
-		}
-	})
-	response, err := g.do(ctx, n, g.request.Body)
-	g.responses, g.remaining, g.err = []A{response}, nil, err
+	g := e.newGathering(c, s, body)
+	err := g.run(ctx)
+	return responsesOf[A](g), g.gaps, err
 }
 
 // gatherSome is like gather, but waits only for partialTimeout, and does not call the brokers in
@@ -156,25 +135,88 @@ func (g *gathering[Q, A]) runAlone(ctx context.Context) {
 func (e fanOut[Q, A]) gatherSome(
 	ctx context.Context, c *Operations, s scope, body Q, skip []int32,
 ) ([]A, Gaps, error) {
-	g, err := e.begin(ctx, c, s, body)
-	if err == nil {
-		g.skipped = slices.Clone(skip)
-		err = g.runPartial(ctx, partialTimeout)
-	}
-	if err != nil {
+	g := e.newGathering(c, s, body)
+	g.skipped = slices.Clone(skip)
+	if err := g.runPartial(ctx, partialTimeout); err != nil {
 		return nil, Gaps{}, err
 	}
-	var unreachable []int32
-	for id := range g.remaining {
-		unreachable = append(unreachable, c.blamedFor(id)...)
+	g.gaps.Unreachable = g.unreachable()
+	return responsesOf[A](g), g.gaps, nil
+}
+
+// newGathering is not inlined, because each caller would get its own copy of the closures.
+//
+//go:noinline
+func (e fanOut[Q, A]) newGathering(c *Operations, s scope, body Q) *gathering {
+	g := &gathering{c: c, b: c.peers.Broker(), target: target{Scope: s}}
+	g.do = func(ctx context.Context, n *leaderView) (any, error) { return e.do(ctx, n, body) }
+	g.call = func(ctx context.Context, targets map[int32]target) (all []cluster.Reply[any]) {
+		requests := map[int32]*request[Q]{}
+		for node, t := range targets {
+			requests[node] = &request[Q]{t, body}
+		}
+		for _, r := range e.method().Each(c.peers, requests).Wait(ctx) {
+			all = append(all, cluster.Reply[any]{Node: r.Node, Response: r.Response, Err: r.Err})
+		}
+		return all
 	}
-	slices.Sort(unreachable)
-	g.gaps.Unreachable = slices.Compact(unreachable)
-	return g.responses, g.gaps, nil
+	return g
+}
+
+func responsesOf[A any](g *gathering) (all []A) {
+	for _, response := range g.responses {
+		all = append(all, response.(A))
+	}
+	return all
+}
+
+// run collects the responses of all leaders.
+func (g *gathering) run(ctx context.Context) error {
+	if err := g.begin(ctx); err != nil {
+		return err
+	}
+	if g.b == nil {
+		g.runAlone(ctx)
+	} else if err := g.b.Retry(ctx, leaderTimeout, func() bool { return g.round(ctx) }); err != nil {
+		return err
+	}
+	if g.err == nil && len(g.remaining) > 0 {
+		first := slices.Min(slices.Collect(maps.Keys(g.remaining)))
+		g.err = fmt.Errorf("%w: partition %s has no reachable leader; run chronos cluster status to "+
+			"see which brokers are down", ErrUnavailable, g.remaining[first])
+	}
+	return g.err
+}
+
+// runAlone replaces the rounds on a single node, which has no leader to wait for. Nothing can take
+// over an offline partition there, so the operation serves the others.
+func (g *gathering) runAlone(ctx context.Context) {
+	n := g.c.newLeaderView(g.image)
+	_ = g.target.each(g.image, func(t *metadata.Topic, index int32) { // The plan had no error.
+		p, err := g.c.peers.Leading(t.ID, index)
+		n.parts[t.Partitions[index].Number] = ledPartition{p, err}
+		if errors.Is(err, partition.ErrOffline) && !t.Internal && len(g.gaps.Offline) < offlineNamedMax {
+			g.gaps.Offline = append(g.gaps.Offline, fmt.Sprintf("%s-%d", t.Name, index))
+		}
+	})
+	response, err := g.do(ctx, n)
+	g.responses, g.remaining, g.err = []any{response}, nil, err
+}
+
+// unreachable returns the brokers whose partitions have not responded.
+func (g *gathering) unreachable() (nodes []int32) {
+	for id := range g.remaining {
+		nodes = append(nodes, g.c.blamedFor(id)...)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
 }
 
 // runPartial collects the responses that arrive within the timeout.
-func (g *gathering[Q, A]) runPartial(ctx context.Context, timeout time.Duration) error {
+func (g *gathering) runPartial(ctx context.Context, timeout time.Duration) error {
+	if err := g.begin(ctx); err != nil {
+		return err
+	}
 	if g.b == nil {
 		g.runAlone(ctx)
 		return cmp.Or(g.err, ctx.Err())
@@ -209,31 +251,30 @@ func (c *Operations) blamedFor(id metadata.ReplicaGroupID) []int32 {
 	return members
 }
 
-func (e fanOut[Q, A]) begin(
-	ctx context.Context, c *Operations, s scope, body Q,
-) (*gathering[Q, A], error) {
-	g := &gathering[Q, A]{fanOut: e, c: c, b: c.peers.Broker()}
-	g.request = request[Q]{Scope: s, Body: body}
-	if g.plan(c.node.Image()) == nil {
-		return g, nil
+func (g *gathering) begin(ctx context.Context) error {
+	if g.plan(g.c.node.Image()) == nil {
+		return nil
 	}
-	if err := c.SyncPartitions(ctx); err != nil { // Another broker may have just created the topic.
-		return nil, err
+	if err := g.c.SyncPartitions(ctx); err != nil { // Another broker may have just created the topic.
+		return err
 	}
-	return g, g.plan(c.node.Image())
+	return g.plan(g.c.node.Image())
 }
 
 // gathering is the state of one call of gather.
-type gathering[Q, A any] struct {
-	fanOut[Q, A]
-	c       *Operations
-	b       *cluster.Broker // nil on a single node
-	image   *metadata.Image // the metadata that the last plan has used
-	request request[Q]
+type gathering struct {
+	// do runs the operation on a single node, and call on the leaders.
+	do   func(ctx context.Context, n *leaderView) (any, error)
+	call func(ctx context.Context, targets map[int32]target) []cluster.Reply[any]
+
+	c      *Operations
+	b      *cluster.Broker // nil on a single node
+	image  *metadata.Image // the metadata that the last plan has used
+	target target
 	// remaining maps each Raft group that has not responded to the name of one of its partitions, for
 	// the error message.
 	remaining      map[metadata.ReplicaGroupID]string
-	responses      []A
+	responses      []any
 	gaps           Gaps
 	err            error // the first permanent error
 	wasInterrupted bool  // an earlier call had an unknown outcome
@@ -242,10 +283,10 @@ type gathering[Q, A any] struct {
 	skipped   []int32 // the brokers that are not called any more
 }
 
-func (g *gathering[Q, A]) plan(image *metadata.Image) error {
-	g.request.Version, g.remaining = image.Version(), map[metadata.ReplicaGroupID]string{}
+func (g *gathering) plan(image *metadata.Image) error {
+	g.target.Version, g.remaining = image.Version(), map[metadata.ReplicaGroupID]string{}
 	g.image = image
-	return g.request.each(image, func(t *metadata.Topic, index int32) {
+	return g.target.each(image, func(t *metadata.Topic, index int32) {
 		if id := t.Partitions[index].Group; g.remaining[id] == "" {
 			g.remaining[id] = fmt.Sprintf("%s-%d", t.Name, index)
 		}
@@ -253,44 +294,41 @@ func (g *gathering[Q, A]) plan(image *metadata.Image) error {
 }
 
 // followRegroups plans again if a remaining Raft group no longer exists.
-func (g *gathering[Q, A]) followRegroups() error {
+func (g *gathering) followRegroups() error {
 	image := g.c.node.Image()
 	if !hasDeleted(image, slices.Collect(maps.Keys(g.remaining))) {
 		return nil
 	}
-	done := slices.Clone(g.request.Done)
-	_ = g.request.each(g.image, func(t *metadata.Topic, index int32) { // The plan had no error.
+	done := slices.Clone(g.target.Done)
+	_ = g.target.each(g.image, func(t *metadata.Topic, index int32) { // The plan had no error.
 		if meta := &t.Partitions[index]; g.remaining[meta.Group] == "" {
 			done = append(done, meta.Number)
 		}
 	})
 	slices.Sort(done)
-	g.request.Done = done
+	g.target.Done = done
 	return g.plan(image)
 }
 
 // round calls the leaders of the remaining Raft groups. isOver reports that another round is
 // unnecessary or cannot succeed.
-func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
+func (g *gathering) round(ctx context.Context) (isOver bool) {
 	g.err = g.followRegroups()
 	if g.err != nil {
 		return true
 	}
-	view, groups := g.b.View(), map[int32][]metadata.ReplicaGroupID{}
+	view, targets := g.b.View(), map[int32]target{}
 	for _, id := range slices.Sorted(maps.Keys(g.remaining)) {
 		if node := view.Leadership(id).Node; !slices.Contains(g.skipped, node) {
-			groups[node] = append(groups[node], id)
+			t := g.target
+			t.Groups = append(targets[node].Groups, id)
+			targets[node] = t
 		}
 	}
-	requests := map[int32]*request[Q]{}
-	for node, asked := range groups {
-		requests[node] = new(g.request)
-		requests[node].Groups = asked
-	}
 	isOver = true
-	for _, r := range g.method().Each(g.c.peers, requests).Wait(ctx) {
-		response, err, asked := r.Response, r.Err, groups[r.Node]
-		switch e, isEffect := any(response).(effect); {
+	for _, r := range g.call(ctx, targets) {
+		response, err, asked := r.Response, r.Err, targets[r.Node].Groups
+		switch e, isEffect := response.(effect); {
 		case err == nil && isEffect && !e.isDone() && g.wasInterrupted:
 			g.err = fmt.Errorf(
 				"%w: the leader changed during the request, and the previous leader may have executed it",
@@ -318,7 +356,7 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 func (e fanOut[Q, A]) serve(c *Operations) {
 	b := c.peers.Broker()
 	e.method().Serve(b, func(ctx context.Context, q *request[Q]) (response A, err error) {
-		n, err := confirmLeadership(ctx, c, q)
+		n, err := confirmLeadership(ctx, c, &q.target)
 		if err != nil {
 			return response, c.toWireError(err)
 		}
@@ -378,9 +416,7 @@ func (c *Operations) newLeaderView(image *metadata.Image) *leaderView {
 // confirmLeadership collects the partitions of a request, and confirms the leadership of each Raft
 // group with a quorum. A deposed leader would otherwise report a record as not pending that its
 // successor has accepted.
-func confirmLeadership[Q any](
-	ctx context.Context, c *Operations, q *request[Q],
-) (*leaderView, error) {
+func confirmLeadership(ctx context.Context, c *Operations, q *target) (*leaderView, error) {
 	n := c.newLeaderView(c.node.Image())
 	if n.image.Version() < q.Version || hasDeleted(n.image, q.Groups) {
 		return nil, errRetry
