@@ -34,13 +34,14 @@ screenshots: build ## save the console's pages with that data in bin/screenshots
 	@.ci/console install
 	@exec node integration/console/demo/main.js shoot $(ARGS)
 
+# One package more than there are CPUs runs at once, because some tests wait for timers and disks.
 test: ## run the quick tests; needs only Go
-	@.ci/test quick $(ARGS)
+	@echo 'With an empty build cache, the tests take several minutes.'
+	@$(go) test -tags assertions -short -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 30m $(ARGS) \
+		./cmd/... ./replication/... ./groups/... ./kafkaproto/... ./timer/... ./log/... ./integration
 
-test-all: test ## also run larger counts, simulations, crashes, Java, quick starts, pipelines, packages, browser
-	@.ci/test units simulations simulated_clusters simulated_queues servers upgrades reassignment fulldisk recovery \
-		backups ids runs noisyclients shareclients libraries appclient_units appclients languages pipelines outbox relay keycloak \
-		tiers packages kubernetes browser $(ARGS)
+test-all: ## run the gate and the nightly tier with the programs that this machine has
+	@.ci/test gate nightly
 
 race: ## run the server's quick tests under the race detector
 	@.ci/test race $(ARGS)
@@ -49,7 +50,8 @@ docs: ## generate the manual's reference from the code
 	$(go) test -tags assertions ./cmd/chronos -run '^TestReference$$' -reference.update
 
 lint: ## check formatting and run the linters
-	.ci/lint
+	.ci/lint go
+	$(if $(PACKAGES),,.ci/lint scripts)
 
 fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	.ci/fuzz
