@@ -54,7 +54,7 @@ func TestManualInstalls(t *testing.T) {
 	s.command("/usr/local/bin/chronos", "version")
 }
 
-func TestArchiveHasTheManual(t *testing.T) {
+func TestArchiveHasTheManualAndTheNotices(t *testing.T) {
 	if err := build(); err != nil {
 		t.Fatal(err)
 	}
@@ -64,6 +64,7 @@ func TestArchiveHasTheManual(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkManual(t, dir)
+	checkNotices(t, filepath.Join(dir, noticesName), filepath.Join(dir, "chronos"))
 }
 
 // checkManual checks that dir has the README and all of docs/, that every user can read them, and

@@ -62,8 +62,9 @@ var packNewer = sync.OnceValue(func() error {
 		return err
 	}
 	cmd := exec.Command("sh", "-ec", `mkdir "$2"
-		tar -C "$2" -xf "$1"/*.tar.gz --strip-components 1 --wildcards '*/chronos'
-		../../packaging/pack "$3" "$4" "$2/chronos" "$2"`, "sh", dist, distNewer, newer, runtime.GOARCH)
+		tar -C "$2" -xf "$1"/*.tar.gz --strip-components 1 --wildcards '*/chronos' '*/THIRD_PARTY_NOTICES'
+		../../packaging/pack "$3" "$4" "$2/chronos" "$2/THIRD_PARTY_NOTICES" "$2"`,
+		"sh", dist, distNewer, newer, runtime.GOARCH)
 	return run(cmd, buildMax, nil)
 })
 
@@ -243,6 +244,9 @@ func TestPackages(t *testing.T) {
 			out := install(first)
 			s.checkInstalled(out)
 			checkManual(t, filepath.Join(s.root, manualDir))
+			for _, name := range []string{noticesName, "copyright"} {
+				checkNotices(t, filepath.Join(s.root, manualDir, name), s.root+"/usr/bin/chronos")
+			}
 			s.configure()
 			s.command("systemctl", "enable", "--now", "chronosdb")
 			s.chronos("echo remind | chronos produce reminders --in " + dueIn)
