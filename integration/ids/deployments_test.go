@@ -46,7 +46,7 @@ type application struct {
 func (a *application) newDeclaration(rng *rand.Rand, hasEndTime bool) declaration {
 	a.plan.mu.Lock()
 	a.plan.declared++
-	d := declaration{id: fmt.Sprint("d", a.plan.declared), partition: rng.Int32N(partitions), count: newCount(rng)}
+	d := declaration{id: fmt.Sprint("d", a.plan.declared), partition: a.pickPartition(rng), count: newCount(rng)}
 	a.plan.mu.Unlock()
 	if chance(rng, 40) {
 		d.key = d.id
@@ -133,7 +133,7 @@ func (a *application) declare(rng *rand.Rand, records []declaration) {
 			a.postRecord(rng, a.stepOf(d, "deployment over HTTP"), partition)
 		case p.isReady || p.initialize(rng) == nil:
 			if d.key == "" {
-				partition = rng.Int32N(partitions)
+				partition = a.pickPartition(rng)
 			}
 			s := a.stepOf(d, fmt.Sprint("deployment over Kafka, partition ", partition))
 			p.deliver(rng, partition, []batch{p.batchOf(partition, s)})

@@ -8,6 +8,9 @@
 // isolated and deposed leaders, skewed clocks and outages of the store. TestRealBrokers kills and
 // freezes processes, and adds librdkafka. It also runs against a release that CHRONOS_BIN names.
 //
+// TestRealDirectories has the six brokers from which IDs get owners. Leaders fail, the topic grows,
+// and a seventh broker is removed. After each of those, the directories must come into use again.
+//
 // In TestLibraries, the client for Python or TypeScript sends all operations and runs all jobs.
 // Three brokers are killed, frozen and restarted in turn. Workers are frozen, stopped and killed
 // while they run jobs, and handlers hang until their time limit. The load lasts until each of those

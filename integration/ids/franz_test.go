@@ -43,7 +43,7 @@ func (f *franz) discard() {
 func (f *franz) send(rng *rand.Rand, door string, onSend func(int32, step), onAck func(...step)) bool {
 	var inFlight sync.WaitGroup
 	var hasFailed atomic.Bool
-	partition := rng.Int32N(partitions)
+	partition := f.pickPartition(rng)
 	for range 1 + rng.IntN(3) {
 		s := f.next(rng, door, partition, false)
 		record := &kgo.Record{Topic: topic, Partition: partition, Key: []byte(s.key), Value: []byte(s.payload)}

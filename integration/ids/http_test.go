@@ -95,7 +95,7 @@ func (r *run) post(rng *rand.Rand, s step, path string, body object, into any, i
 }
 
 func (r *run) produceOverHTTP(rng *rand.Rand) {
-	partition := rng.Int32N(partitions)
+	partition := r.pickPartition(rng)
 	r.postRecord(rng, r.next(rng, "HTTP record", partition, false), partition)
 }
 

@@ -139,7 +139,7 @@ func (r *run) readPartition(
 func (r *run) readJobs(rng *rand.Rand) error {
 	wasNotDeleted := func(j idoracle.Job) bool { return j.Offset >= r.logStarts[j.Partition] }
 	r.history.Jobs = slices.DeleteFunc(r.history.Jobs, wasNotDeleted)
-	for partition := range int32(partitions) {
+	for partition := range r.partitionCount.Load() {
 		batches, err := r.readPartition(rng, topic, partition, r.logStarts[partition])
 		if err = errors.Join(err, visitRecords(batches, func(b *kmsg.RecordBatch, record *kmsg.Record) {
 			r.history.Jobs = append(r.history.Jobs, r.jobOf(partition, b, record))

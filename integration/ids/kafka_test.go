@@ -28,7 +28,7 @@ const (
 var versions = map[kmsg.Key]int16{
 	kmsg.Produce: 9, kmsg.Fetch: 12, kmsg.Metadata: 12, kmsg.FindCoordinator: 3, kmsg.InitProducerID: 4,
 	kmsg.AddPartitionsToTxn: 3, kmsg.EndTxn: 3, kmsg.ShareFetch: 1, kmsg.ShareAcknowledge: 1,
-	kmsg.CreateTopics: 7, kmsg.DeleteRecords: 2, kmsg.ShareGroupHeartbeat: 1,
+	kmsg.CreateTopics: 7, kmsg.CreatePartitions: 3, kmsg.DeleteRecords: 2, kmsg.ShareGroupHeartbeat: 1,
 }
 
 func write(conn net.Conn, request kmsg.Request) error {
@@ -117,9 +117,9 @@ type producer struct {
 	isReady         bool
 	id              int64
 	epoch           int16
-	sequences       [partitions]int32
+	sequences       [partitionsMax]int32
 	// isKnown is set once the partition has acknowledged a batch. Before that, it accepts any sequence number.
-	isKnown [partitions]bool
+	isKnown [partitionsMax]bool
 }
 
 // askCoordinator sends a request to the transaction coordinator. code returns the response's error code.
@@ -241,7 +241,7 @@ func (p *producer) produce(rng *rand.Rand) {
 	if !p.isReady && p.initialize(rng) != nil {
 		return
 	}
-	partition := rng.Int32N(partitions)
+	partition := p.pickPartition(rng)
 	batches := []batch{p.newBatch(rng, "header", partition)}
 	if p.isKnown[partition] && chance(rng, 40) {
 		batches = append(batches, p.newBatch(rng, "header", partition))
@@ -306,7 +306,7 @@ func (p *producer) transact(rng *rand.Rand) {
 }
 
 func (p *producer) sendInTransaction(rng *rand.Rand, x *transaction) error {
-	partition := rng.Int32N(partitions)
+	partition := p.pickPartition(rng)
 	request := &kmsg.AddPartitionsToTxnRequest{
 		TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch,
 		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: []int32{partition}}},

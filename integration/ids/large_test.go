@@ -25,7 +25,7 @@ func (p *largeProducer) produce(rng *rand.Rand) {
 	if p.sent == largeJobsMax || !p.isReady && p.initialize(rng) != nil {
 		return
 	}
-	s, partition := p.newPut("", "large"), rng.Int32N(partitions)
+	s, partition := p.newPut("", "large"), p.pickPartition(rng)
 	s.Value, s.isTraced = largePrefix+s.Value, true
 	p.sent++
 	if p.sent%2 == 0 {

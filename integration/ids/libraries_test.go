@@ -54,7 +54,7 @@ func TestLibraries(t *testing.T) {
 				t.Parallel()
 				command := client.Command(t.Context(), t, source)
 				r := newRun(t, seed, libraryFeatures(seed))
-				c, turn := startBrokers(r), 0
+				c, turn := startBrokers(r, r.brokers()), 0
 				faults := []fault{rollBrokers, killBroker, freezeBroker}
 				r.disturb = func(rng *rand.Rand) string {
 					turn++
@@ -143,7 +143,7 @@ func (l library) startCallers(producers *crew) {
 		l.t.Cleanup(func() { conn.Close() })
 		answers := json.NewDecoder(conn)
 		producers.add(l.newRand(), 400*time.Millisecond, func(rng *rand.Rand) {
-			s := l.next(rng, l.name, rng.Int32N(partitions), false)
+			s := l.next(rng, l.name, l.pickPartition(rng), false)
 			var failure string
 			l.invoke("", s)
 			err := errors.Join(conn.SetDeadline(time.Now().Add(patience)), json.NewEncoder(conn).Encode(callOf(s)),

@@ -82,7 +82,7 @@ func (r *run) configure(rng *rand.Rand, configs object) {
 }
 
 func (r *run) createTopic(rng *rand.Rand) error {
-	t := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: partitions, ReplicationFactor: -1}
+	t := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: r.partitionCount.Load(), ReplicationFactor: -1}
 	if r.has(offline) { // Another replica would stand in for a missing one.
 		t.ReplicationFactor = 1
 	}
@@ -128,8 +128,8 @@ func (r *run) create(rng *rand.Rand, q *queue) error {
 		return r.join(rng, q)
 	}
 	settings := object{
-		"name": topic, "group": q.name, "partitions": partitions, "attempts": 3, "backoff": backoff.String(),
-		"lock": lockTime.String(), "unique": q.isUnique, "ordered": r.has(ordering),
+		"name": topic, "group": q.name, "partitions": r.partitionCount.Load(), "attempts": 3,
+		"backoff": backoff.String(), "lock": lockTime.String(), "unique": q.isUnique, "ordered": r.has(ordering),
 		"fair": r.has(fairness) || r.has(ordering),
 	}
 	if r.timeLimit > 0 {
@@ -188,7 +188,7 @@ func (r *run) checkFinished(rng *rand.Rand) error {
 				drained++
 			}
 		}
-		if drained < partitions {
+		if drained < int(r.partitionCount.Load()) {
 			errs = append(errs, fmt.Errorf("the group %s has %+v", q.name, share))
 		}
 	}

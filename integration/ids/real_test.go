@@ -21,18 +21,18 @@ func TestRealBrokers(t *testing.T) {
 	}
 	playSeeds(t, func(t *testing.T, seed uint64) *run {
 		r := newRun(t, seed, featuresOf(seed).except(skew, cleanup))
-		startBrokers(r)
+		startBrokers(r, r.brokers())
 		r.clients = append(r.clients, r.produceWithKcat)
 		r.perform()
 		return r
 	})
 }
 
-func startBrokers(r *run) *harness.Cluster {
+func startBrokers(r *run, size int) *harness.Cluster {
 	args := append([]string{"--segment-size", "1MiB", "--remote-storage", r.t.TempDir()}, serverFlags...)
 	var c *harness.Cluster
-	if r.brokers() > 1 {
-		c = harness.PrepareCluster(r.t, make([]string, r.brokers()), args...)
+	if size > 1 {
+		c = harness.PrepareCluster(r.t, make([]string, size), args...)
 	} else {
 		c = harness.PrepareSingle(r.t, args...)
 	}
@@ -53,7 +53,7 @@ func startBrokers(r *run) *harness.Cluster {
 		s.Up()
 	}
 	r.disturb = func(rng *rand.Rand) string {
-		if r.brokers() > 1 && chance(rng, 30) {
+		if size > 1 && chance(rng, 30) {
 			return freezeBroker(r, c, rng)
 		}
 		return killBroker(r, c, rng)
@@ -97,7 +97,7 @@ func rollBrokers(_ *run, c *harness.Cluster, _ *rand.Rand) string {
 
 // produceWithKcat sends one operation with librdkafka, which retries it.
 func (r *run) produceWithKcat(rng *rand.Rand) {
-	partition := rng.Int32N(partitions)
+	partition := r.pickPartition(rng)
 	s := r.next(rng, "kcat", partition, false)
 	args := []string{
 		"-P", "-E", "-b", strings.Join(r.kafkaAddrs, ","), "-t", topic, "-p", fmt.Sprint(partition), "-k", s.key,

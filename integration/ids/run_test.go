@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	topic      = "jobs"
-	partitions = 3
+	topic = "jobs"
+	// The topic has partitions, except in TestRealDirectories, where it grows to partitionsMax.
+	partitions, partitionsMax = 3, 12
 	// requestMax is how long a client waits for one response.
 	requestMax = 5 * time.Second
 	// quietTime is how long a healthy site may work on a request whose client has left.
@@ -57,6 +58,8 @@ type site struct {
 	faultsMin int
 	// lacksEffects, if it is set, reports whether the load must go on for the clients' own faults.
 	lacksEffects func() bool
+	// holdsFaults, if it is set, reports whether the next fault must wait.
+	holdsFaults func() bool
 	// timeLimit, if it is set, is the timeout of the queues.
 	timeLimit time.Duration
 	// paddingBytes in each record fill segments, so that they are cleaned and tiered.
@@ -82,8 +85,10 @@ type run struct {
 	faults    []string
 	loadEnded idoracle.Time
 	queues    []*queue
-	logStarts [partitions]int64
+	logStarts [partitionsMax]int64
 	isFinal   atomic.Bool // The recovery is over, and every attempt succeeds.
+	// partitionCount rises only once all brokers know the topic's new partitions.
+	partitionCount atomic.Int32
 	// Workers hold loading for reading while they send an operation. The end of the load takes it for good.
 	loading sync.RWMutex
 
@@ -98,11 +103,15 @@ type run struct {
 }
 
 func newRun(t *testing.T, seed uint64, f features) *run {
-	return &run{
+	r := &run{
 		t: t, seed: seed, features: f, began: time.Now(), acked: map[idoracle.Kind]int{},
 		plan: plan{successors: map[string]int{}}, moreOps: make(chan struct{}),
 	}
+	r.partitionCount.Store(partitions)
+	return r
 }
+
+func (r *run) pickPartition(rng *rand.Rand) int32 { return rng.Int32N(r.partitionCount.Load()) }
 
 // now returns a time that is greater than all earlier results.
 func (r *run) now() idoracle.Time {
@@ -226,6 +235,8 @@ func (r *run) disturbLoad(rng *rand.Rand) {
 			needsOutage = false
 			r.cause(rng, r.takeOffline)
 		case time.Since(began) > loadTime && r.acks(idoracle.Put) < acksBefore+acksBetweenFaults:
+			continue
+		case r.holdsFaults != nil && r.holdsFaults():
 			continue
 		case r.has(moves) && chance(rng, 40):
 			r.cause(rng, r.move)

@@ -28,7 +28,7 @@ func (r *run) sendSuccessor(rng *rand.Rand, a idoracle.Attempt) {
 	if !ok {
 		return
 	}
-	s, partition := r.newPut(id, "successor of "+a.Value), rng.Int32N(partitions)
+	s, partition := r.newPut(id, "successor of "+a.Value), r.pickPartition(rng)
 	s.key = keyIn(rng, partition)
 	if chance(rng, 60) {
 		s.delay(between(rng, 5*time.Millisecond, time.Second).Truncate(time.Millisecond))

@@ -170,7 +170,7 @@ func (r *run) workAt(rng *rand.Rand, q *queue, node int32) {
 	fetch.GroupID, fetch.MemberID = &g.Queue, new(fmt.Sprintf("%022x", rng.Uint64()))
 	fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxRecords, fetch.BatchSize = int32(pollTime.Milliseconds()), 1, 20, 20
 	fetch.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: t.TopicID}}
-	for p := range int32(partitions) {
+	for p := range int32(len(t.Partitions)) {
 		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions,
 			kmsg.ShareFetchRequestTopicPartition{Partition: p})
 	}
@@ -227,7 +227,7 @@ func (r *run) fetchJobs(
 			others.Partitions = append(others.Partitions, p.Partition)
 		}
 	}
-	if n := len(others.Partitions); fetch.ShareSessionEpoch > 0 || n == 0 || n == partitions {
+	if n := len(others.Partitions); fetch.ShareSessionEpoch > 0 || n == 0 || n == len(fetch.Topics[0].Partitions) {
 		return &response, true
 	}
 	fetch.ShareSessionEpoch, fetch.Topics = 1, nil

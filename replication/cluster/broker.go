@@ -54,6 +54,8 @@ type Broker struct {
 
 	elections atomic.Int64 // elections won, counted by the heartbeat loop
 
+	directed, undirected atomic.Int64 // see topology.Report
+
 	// Join sets these fields.
 	self                  atomic.Pointer[identity]
 	disk                  Disk

@@ -88,8 +88,10 @@ func (r *remote) lookUpInDirectories(
 	l = new(*l)
 	l.LockMode = recordid.Registered
 	if !isKnown {
+		r.b.undirected.Add(1)
 		return r.askAll(ctx, l)
 	}
+	r.b.directed.Add(1)
 	if hits := r.b.directoryHits.Load(); hits != nil {
 		hits.Add(1)
 	}

@@ -100,6 +100,7 @@ func (b *Broker) broadcast(addrs []string, own *topology.Heartbeat) {
 func (b *Broker) Report(minInSync func(t *metadata.Topic) int) *topology.Report {
 	r := b.View().Report(minInSync)
 	r.Elections = b.elections.Load()
+	r.DirectoryHits, r.DirectoryMisses = b.directed.Load(), b.undirected.Load()
 	r.Sent, r.Received = b.throttle.Send.Stats(), b.throttle.Receive.Stats()
 	return r
 }

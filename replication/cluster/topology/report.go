@@ -17,6 +17,9 @@ type Report struct {
 	Groups           []GroupReport // sorted by ID, so the metadata comes first
 	// Elections counts the Raft leaderships that this broker has gained since startup.
 	Elections int64
+	// DirectoryHits counts the batches since startup for which the owners of all IDs knew the holders.
+	// DirectoryMisses counts those that have asked the owners, and then had to ask every Raft group.
+	DirectoryHits, DirectoryMisses int64
 	// Sent and Received describe this broker's copies of replicas.
 	Sent, Received throttle.Stats
 	// CatchingUp lists the Raft groups that keep this broker from being ready after startup.

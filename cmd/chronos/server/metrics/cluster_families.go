@@ -116,6 +116,14 @@ var clusterFamilies = []family{
 		prometheus.CounterValue, "", clusterValue(func(s Snapshot) int64 { return s.Cluster.Elections }),
 	},
 	{
+		"chronos_id_directory_lookups_total", "Batches that have asked the owners of their IDs, as they " +
+			"do from six brokers on. After a miss, a batch also asks all replica groups of its topic.",
+		prometheus.CounterValue, "result",
+		clusterSamples(func(r *topology.Report) map[string]float64 {
+			return map[string]float64{"hit": float64(r.DirectoryHits), "miss": float64(r.DirectoryMisses)}
+		}),
+	},
+	{
 		"chronos_replica_lag_marks", "Replication lag of another broker in Raft entries: the maximum " +
 			"over the replica groups that this broker leads, or 0 if it is in sync.", prometheus.GaugeValue,
 		"broker",
