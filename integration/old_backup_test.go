@@ -15,7 +15,7 @@ import (
 )
 
 // oldBackupFormats has the archives of brokers that include a backup, and that backup's format.
-var oldBackupFormats = map[string]int{brokers050: 2}
+var oldBackupFormats = map[string]int{brokers050: 2, brokers070: 2}
 
 func (k *oldCluster) backupDir() string { return filepath.Join(k.dir, "backup") }
 
@@ -56,7 +56,8 @@ func (k *oldCluster) expectManifest(format, level int) {
 	var summary struct{ Format int }
 	var second struct{ Metadata []byte }
 	var snapshot struct {
-		DataLevel int `json:"data_level"`
+		Level     int
+		DataLevel int `json:"data_level"` // of 0.5.0 and 0.6.0, which understate Level
 	}
 	lines := json.NewDecoder(text)
 	if err := errors.Join(lines.Decode(&summary), lines.Decode(&second)); err != nil {
@@ -66,8 +67,8 @@ func (k *oldCluster) expectManifest(format, level int) {
 	if err := json.NewDecoder(bytes.NewReader(second.Metadata)).Decode(&snapshot); err != nil {
 		k.t.Fatal(err)
 	}
-	if summary.Format != format || snapshot.DataLevel != level {
-		k.t.Fatalf("the backup has format %d and level %d, want %d and %d", summary.Format, snapshot.DataLevel, format, level)
+	if stated := max(snapshot.Level, snapshot.DataLevel); summary.Format != format || stated != level {
+		k.t.Fatalf("the backup has format %d and level %d, want %d and %d", summary.Format, stated, format, level)
 	}
 }
 

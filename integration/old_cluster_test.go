@@ -23,12 +23,15 @@ const (
 	firstBrokers = "testdata/brokers-75c7acc.tar.zst"
 	// brokers050 has the data directories and a backup of three brokers of version 0.5.0.
 	brokers050 = "testdata/brokers-2d68c95.tar.zst"
+	// brokers070 has the same of version 0.7.0.
+	brokers070 = "testdata/brokers-6dbec8c.tar.zst"
 )
 
 // oldBrokerVersions has the version of each archive.
 var oldBrokerVersions = map[string]archivetest.Version{
 	firstBrokers: {Format: 5, Level: 1},
 	brokers050:   {Format: 5, Level: 5},
+	brokers070:   {Format: 7, Level: 7},
 }
 
 // oldArgs returns flags that make a server trust the clock, however old its data directory is.

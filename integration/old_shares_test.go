@@ -33,6 +33,7 @@ var oldShareVersions = map[string]archivetest.Version{
 	"testdata/shares-ca5b32d.tar.zst": {Format: 4},
 	"testdata/shares-1e2d505.tar.zst": {Format: 4, Level: 5},
 	"testdata/shares-2d68c95.tar.zst": {Format: 4, Level: 5}, // version 0.5.0
+	"testdata/shares-6dbec8c.tar.zst": {Format: 7, Level: 7}, // version 0.7.0
 }
 
 // TestWriteOldShares writes an archive for TestOldShares. It has one record in each state:
@@ -124,7 +125,7 @@ func cutoffsOperator(t *testing.T, c *harness.Cluster) *shareOperator {
 func writeCutoffs(t *testing.T, c *harness.Cluster) {
 	d := cutoffsOperator(t, c)
 	d.must("topic", "create", d.topic, "--partitions", "2", "--config", "retention.ms=-1")
-	d.must("queue", "create", d.topic, "--partitions", "2", "--replace-jobs", "--dead-letter-retention", "forever")
+	d.must("queue", "create", d.topic, "--partitions", "2", "--dead-letter-retention", "forever")
 	d.schedule(0, "dead", "dead")
 	d.schedule(0, "dead-cancelled", "void-dead")
 	d.work("cat; echo; exit 65", "dead", "void-dead")

@@ -35,7 +35,8 @@ var oldVersions = map[string]archivetest.Version{
 	"10feccf": {Format: 4},
 	"37bb01b": {Format: 4},
 	"65959b8": {Format: 4},
-	"2d68c95": {Format: unreplayedFormat}, // version 0.5.0
+	"2d68c95": {Format: unreplayedFormat},           // version 0.5.0
+	"6dbec8c": {Format: unreplayedFormat, Level: 7}, // version 0.7.0
 }
 
 // Version 0.5.0 wrote unreplayedFormat only for a directory with files in unreplayed/.

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/operator"
 )
 
@@ -58,7 +59,7 @@ func TestWriteOldTiers(t *testing.T) {
 
 // TestOldTiers reads the shared files and both tiers of earlier servers, and continues their uploads.
 func TestOldTiers(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	files, err := filepath.Glob("testdata/tiers-*.tar.zst")
 	if err != nil || len(files) == 0 {
 		t.Fatal("there is no old data directory: ", err)
@@ -85,8 +86,8 @@ func TestOldTiers(t *testing.T) {
 }
 
 // The earlier servers have deleted the first record, but not from their stores.
-func TestDeletedRecordsLeaveOldTiers(t *testing.T) {
-	t.Parallel()
+func TestOldTiersLoseDeletedRecords(t *testing.T) {
+	harness.Parallel(t)
 	files, _ := filepath.Glob("testdata/tiers-*.tar.zst") // TestOldTiers requires some.
 	for _, file := range files {
 		dir := archivetest.Unpack(t, file)

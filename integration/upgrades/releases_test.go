@@ -15,4 +15,8 @@ const (
 	commit040 = "366f4d8ac58e141b48afac434e442d07aa6e5e28"
 	commit050 = "2d68c95f589a406683d401618bcbf24c285c6941"
 	commit060 = "238f40e1ccccd25200cfc8f9bc073171514b101d"
+	commit070 = "6dbec8cc1007f21966b8f3ef92ae4a72a98cadc0"
 )
+
+// level070 is the highest feature level of the last release.
+const level070 = 7
