@@ -244,9 +244,9 @@ func (a *application) roll(binary string) {
 	}
 }
 
-func TestAnUnchangedApplicationReturnsTo060(t *testing.T) {
-	t.Parallel()
-	a := startApplication(t, commit060, harness.PrepareCluster(t, make([]string, 3)))
+func TestAnUnchangedApplicationReturnsTo070(t *testing.T) {
+	harness.Parallel(t)
+	a := startApplication(t, commit070, harness.PrepareCluster(t, make([]string, 3)))
 	a.roll(a.current)
 	a.runDay()
 	a.runDay()
@@ -260,25 +260,33 @@ func TestAnUnchangedApplicationReturnsTo060(t *testing.T) {
 }
 
 func TestAnUnchangedApplicationLeaves050(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	three := func(t *testing.T) *harness.Cluster { return harness.PrepareCluster(t, make([]string, 3)) }
 	stopWhole := func(a *application) { restartAllAs(a.cluster, a.current) }
 	for name, c := range map[string]struct {
 		prepare func(*testing.T) *harness.Cluster
+		refuser string // the commit of a release that stops at the last raise of the level
 		upgrade func(*application)
 	}{
-		"node":    {func(t *testing.T) *harness.Cluster { return harness.PrepareSingle(t) }, stopWhole},
-		"cluster": {three, stopWhole},
-		// Its operator has not run chronos cluster upgrade, and rolls all the same.
-		"cluster on 0.6.0 at level 5": {three, func(a *application) {
+		"node":    {func(t *testing.T) *harness.Cluster { return harness.PrepareSingle(t) }, commit050, stopWhole},
+		"cluster": {three, commit050, stopWhole},
+		// The operators of these have not run chronos cluster upgrade.
+		"cluster on 0.6.0 at level 5": {three, commit050, func(a *application) {
 			restartAllAs(a.cluster, harness.BuildReleased(a.T, commit060))
 			a.settle()
 			a.Do("cluster status", "at feature level 5")
+			stopWhole(a)
+		}},
+		"cluster on 0.7.0 at level 6": {three, commit060, func(a *application) {
+			restartAllAs(a.cluster, harness.BuildReleased(a.T, commit070))
+			a.settle()
+			a.Do("cluster status", "at feature level 6")
+			a.runDay()
 			a.roll(a.current)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			a := startApplication(t, commit050, c.prepare(t))
 			c.upgrade(a)
 			a.settle()
@@ -291,6 +299,7 @@ func TestAnUnchangedApplicationLeaves050(t *testing.T) {
 			a.runDay()
 			a.wantNothingLost()
 			a.Server.Kill()
+			a.released = harness.BuildReleased(t, c.refuser)
 			a.wantRefused(level)
 		})
 	}

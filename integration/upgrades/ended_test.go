@@ -36,10 +36,10 @@ func (d site) wantEnded(id, rule string, want bool) {
 }
 
 func TestEndedSeriesSurviveARollingUpgrade(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const slow, fast = "--every 1000h --count 2", "--every 100ms --count 2"
 	c := harness.PrepareCluster(t, make([]string, 3))
-	d := startReleased(t, commit060, c)
+	d := startReleased(t, commit070, c)
 	current, released := d.current, d.released
 	restart := func(s *harness.Server, binary string) {
 		s.Stop()
@@ -72,7 +72,7 @@ func TestEndedSeriesSurviveARollingUpgrade(t *testing.T) {
 		d.wantEnded("plan", fast, true)
 	}
 
-	// A broker of 0.6.0 replays the memory and its renewals, and the cluster goes on.
+	// A broker of 0.7.0 replays the memory and its renewals, and the cluster goes on.
 	restart(c.Broker(2), released)
 	runInEach()
 	restart(c.Broker(2), current)
@@ -89,7 +89,7 @@ func TestEndedSeriesSurviveARollingUpgrade(t *testing.T) {
 
 // Version 0.5.0 has left the memory of an ended series in the logs when it cancelled the ID.
 func TestARebuildKeepsACancellationOfVersion050(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const rule = "--every 100ms --count 2 --partition 0"
 	d := startReleased(t, commit060, harness.PrepareSingle(t))
 	current := d.current

@@ -40,10 +40,10 @@ func startUnderRelease(t *testing.T, commit string) loaded {
 
 // forOldReleases runs a test for the first and the last release whose clusters are stopped whole.
 func forOldReleases(t *testing.T, test func(w loaded)) {
-	t.Parallel()
-	for version, commit := range map[string]string{"0.2.0": commit020, "0.5.0": commit050} {
+	harness.Parallel(t)
+	for version, commit := range map[string]string{"0.2.0": commit020, "0.6.0": commit060} {
 		t.Run(version, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			test(startUnderRelease(t, commit))
 		})
 	}
@@ -63,7 +63,7 @@ func (w loaded) wantStopped(node int32) {
 	code, _ := w.Broker(node).AwaitExit(*operator.Timeout)
 	const step = "stop all brokers, install this version on each, and then start them all"
 	// With the exit code 2, systemd would not start it again once its peers are upgraded.
-	if code != 1 || !strings.Contains(p.Logs(), "runs a version before 0.6.0") || !strings.Contains(p.Logs(), step) {
+	if code != 1 || !strings.Contains(p.Logs(), "runs a version before 0.7.0") || !strings.Contains(p.Logs(), step) {
 		w.Fatalf("broker %d exits with %d, want 1 and the next step:\n%s", node, code, p.Logs())
 	}
 }

@@ -11,13 +11,13 @@ import (
 // Version 0.4.0 stores the effect of a cancellation in the share state, and pins no dead job. The
 // jobs that its cancellations have missed must stay alive, and a new cancellation must reach all.
 func TestTheJobsOf040KeepTheirFate(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for name, prepare := range map[string]func(*testing.T) *harness.Cluster{
 		"node":    func(t *testing.T) *harness.Cluster { return harness.PrepareSingle(t) },
 		"cluster": func(t *testing.T) *harness.Cluster { return harness.PrepareCluster(t, make([]string, 3)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			c := prepare(t)
 			d := startReleased(t, commit040, c)
 			enqueue := func(ids ...string) {

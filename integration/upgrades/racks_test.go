@@ -15,8 +15,8 @@ import (
 // over a metadata group in which this version has demoted a voter.
 func TestRacksBesideTheRelease(t *testing.T) {
 	seeds.Long(t)
-	t.Parallel()
-	released := harness.BuildReleased(t, commit060)
+	harness.Parallel(t)
+	released := harness.BuildReleased(t, commit070)
 	w, c := &operator.Operator{World: workload.New(t, seeds.New(t), *operator.Timeout)}, operator.InRacks(t, "aab")
 	current, err := harness.Binary()
 	w.Must(err)

@@ -28,8 +28,8 @@ func (d site) restoreBroker(backups string, c *harness.Cluster, i int, byRelease
 
 // The brokers of a standby are upgraded one at a time, and must be able to take over meanwhile.
 func TestAStandbyOfTwoVersionsTakesOver(t *testing.T) {
-	t.Parallel()
-	d, backups := startReleased(t, commit060, harness.PrepareSingle(t)), t.TempDir()
+	harness.Parallel(t)
+	d, backups := startReleased(t, commit070, harness.PrepareSingle(t)), t.TempDir()
 	d.ask("topic create orders --partitions 3")
 	d.send(record("orders", 0, "first"), record("orders", 1, "second"), record("orders", 2, "third"))
 	d.ask("backup create " + backups)
@@ -48,20 +48,25 @@ func TestAStandbyOfTwoVersionsTakesOver(t *testing.T) {
 
 // A restored cluster needs only a quorum, so it cannot wait for every broker to raise its level.
 func TestAClusterFromAnOldBackupServesWithoutABroker(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for name, c := range map[string]struct {
-		commit            string
-		restoredByRelease int // the number of brokers
+		writer, restorer  string // commits
+		restoredByRelease int    // the number of brokers
 	}{
-		"restored by this version": {commit040, 0}, "by both": {commit060, 1}, "by 0.6.0": {commit060, 2},
+		"restored by this version": {commit040, commit040, 0},
+		"by it and 0.6.0":          {commit060, commit060, 1},
+		"by it and 0.7.0":          {commit060, commit070, 1},
+		"by 0.6.0":                 {commit060, commit060, 2},
+		"by 0.7.0":                 {commit060, commit070, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			d, backups := startReleased(t, c.commit, harness.PrepareSingle(t)), t.TempDir()
+			harness.Parallel(t)
+			d, backups := startReleased(t, c.writer, harness.PrepareSingle(t)), t.TempDir()
 			d.ask("topic create orders --partitions 1")
 			d.send(record("orders", 0, "first"))
 			d.ask("backup create " + backups)
 
+			d.released = harness.BuildReleased(t, c.restorer)
 			standby := harness.PrepareCluster(t, make([]string, 3))
 			for i := range 2 {
 				d.restoreBroker(backups, standby, i, i < c.restoredByRelease)
@@ -77,7 +82,7 @@ func TestAClusterFromAnOldBackupServesWithoutABroker(t *testing.T) {
 }
 
 func TestAClusterFromAnOldBackupHasTheLevelOfANewOne(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d, backups := startReleased(t, commit060, harness.PrepareSingle(t)), t.TempDir()
 	d.ask("topic create orders --partitions 1")
 	d.ask("backup create " + backups)
@@ -96,7 +101,7 @@ func (d site) wantLevel(level int) {
 }
 
 func TestWhatLevel6AddsOpens(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const rule = "--every 100ms --count 2"
 	d := startReleased(t, commit060, harness.PrepareSingle(t))
 	d.ask("topic create payments --partitions 1")
@@ -126,7 +131,7 @@ func TestWhatLevel6AddsOpens(t *testing.T) {
 // The old version learns the level from the metadata log. Until then it may only touch its lock, the derived files of
 // that log, and a journal file whose creation a crash has interrupted.
 func Test060RefusesANodeAndLeavesItsData(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	d := startReleased(t, commit060, harness.PrepareSingle(t))
 	d.ask("topic create orders --partitions 1")
 	d.restartAs(d.current)
@@ -157,9 +162,9 @@ func Test060RefusesANodeAndLeavesItsData(t *testing.T) {
 }
 
 // A node's way back is a backup from before its upgrade.
-func TestANodeReturnsTo060ThroughItsBackup(t *testing.T) {
-	t.Parallel()
-	d, backups := startReleased(t, commit060, harness.PrepareSingle(t)), t.TempDir()
+func TestANodeReturnsTo070ThroughItsBackup(t *testing.T) {
+	harness.Parallel(t)
+	d, backups := startReleased(t, commit070, harness.PrepareSingle(t)), t.TempDir()
 	d.ask("topic create orders --partitions 1")
 	d.send(record("orders", 0, "before"))
 	d.ask("backup create " + backups)
