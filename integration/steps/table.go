@@ -13,7 +13,7 @@ const (
 	// These tests are too slow for -short, but they are written for the race detector.
 	stress = `^Test(CommitPathStress|ReadsDuringCloseUnused|ConcurrentConsumersGetTheLog|RunningMembers|WatcherMissesNothing|OffsetsWhileRecordsAreDeleted|FetchStateIsConsistent|SharingUnderLoad)$`
 	// The gate has these of the tests of upgrades.
-	gateUpgrades = `^TestOld`
+	gateUpgrades = `^Test(Old|RollingUpgrade$)`
 )
 
 const (
