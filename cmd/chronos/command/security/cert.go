@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,7 +32,10 @@ principal User:NAME. Give it permissions with chronos acl create.
 a key or a broker's names, move the old files away and issue the certificate again.`
 
 // clientName matches the names that are safe in a path, and need no escaping in a subject.
-var clientName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@-]{0,63}$`)
+// It takes milliseconds to compile, which not every command should spend.
+var clientName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[\pL\pN][\pL\pN._@-]{0,63}$`)
+})
 
 // certCommand holds the flags of chronos cert issue.
 type certCommand struct {
@@ -81,7 +85,7 @@ func (s *certCommand) runForClient(p *output.Printer) error {
 		return err
 	case name == auth.AdminUser || auth.IsReserved(name):
 		return usage.Errorf("the server refuses a certificate for %s; choose another name", name)
-	case !clientName.MatchString(name):
+	case !clientName().MatchString(name):
 		return usage.Errorf("--user %q: want a letter or digit, followed by up to 63 letters, digits "+
 			"or characters of ._@-", name)
 	}

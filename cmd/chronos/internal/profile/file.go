@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"go.yaml.in/yaml/v3"
@@ -27,7 +28,10 @@ const fileBytesMax = 1 << 20
 const fileHeader = "# chronos profile rewrites this file, and does not keep comments.\n"
 
 // validName matches the names that a profile can have.
-var validName = regexp.MustCompile(`^[\pL\pN][\pL\pN._-]{0,63}$`)
+// It takes milliseconds to compile, which not every command should spend.
+var validName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[\pL\pN][\pL\pN._-]{0,63}$`)
+})
 
 // Profile holds the addresses of one cluster, and the settings for connecting to it.
 type Profile struct {
@@ -206,7 +210,7 @@ func textOf(node *yaml.Node) (string, error) {
 }
 
 func checkName(name string) error {
-	if validName.MatchString(name) {
+	if validName().MatchString(name) {
 		return nil
 	}
 	return usage.Errorf("invalid profile name %q; want a letter or digit, followed by up to 63 "+
