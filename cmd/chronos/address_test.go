@@ -46,6 +46,7 @@ func expect(t *testing.T, env []string, line string, code int, want string) {
 
 func TestOneAddressForAllCommands(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	serve := command(t, serveArgs(t.TempDir())...)
 	serve.Env = append(serve.Env, "CHRONOS_BOOTSTRAP="+deadBroker(t), "CHRONOS_PROFILE=missing")
 	r := startCommand(t, serve)
@@ -87,6 +88,7 @@ func TestOneAddressForAllCommands(t *testing.T) {
 }
 
 func TestClockConcernsOneBroker(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	defer r.stop(t, syscall.SIGTERM)
 	list := deadBroker(t) + "," + r.kafka
@@ -108,6 +110,7 @@ func TestClockConcernsOneBroker(t *testing.T) {
 }
 
 func TestDoctorOnFilesIgnoresAddresses(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	start(t, dir).stop(t, syscall.SIGTERM)
 	cmd := command(t, "doctor", "--data-dir", dir)
@@ -119,6 +122,7 @@ func TestDoctorOnFilesIgnoresAddresses(t *testing.T) {
 }
 
 func TestEveryRemoteCommandHasTheAddressFlags(t *testing.T) {
+	t.Parallel()
 	var check func(*cobra.Command)
 	check = func(cmd *cobra.Command) {
 		has := func(name string) bool { return cmd.Flags().Lookup(name) != nil }
@@ -190,6 +194,7 @@ func follow(t *testing.T, args ...string) (await func(want string), cmd *exec.Cm
 }
 
 func TestWaitAndWatchRetryDiscovery(t *testing.T) {
+	t.Parallel()
 	var backend atomic.Pointer[string]
 	addr := lateBroker(t, &backend)
 	awaitWait, wait := follow(t, "cluster", "wait", "--bootstrap", addr)
@@ -208,6 +213,7 @@ func TestWaitAndWatchRetryDiscovery(t *testing.T) {
 }
 
 func TestWaitAndWatchStopOnAUsageError(t *testing.T) {
+	t.Parallel()
 	for _, line := range []string{"cluster wait", "cluster status --watch"} {
 		expect(t, nil, line+" --profile missing", exitUsage, `there is no profile "missing"`)
 		expect(t, []string{"CHRONOS_BOOTSTRAP=SSL://127.0.0.1:1"}, line, exitUsage, "CHRONOS_BOOTSTRAP")

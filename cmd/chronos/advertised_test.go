@@ -64,6 +64,7 @@ func mappedPort(t *testing.T, to string) string {
 }
 
 func TestDevServerWorksBehindAMappedPort(t *testing.T) {
+	t.Parallel()
 	s, other := startDev(t), startDev(t)
 	mapped := mappedPort(t, s.kafka)
 	env := []string{"CHRONOS_BOOTSTRAP=" + mapped}
@@ -94,6 +95,7 @@ func TestDevServerWorksBehindAMappedPort(t *testing.T) {
 
 func TestCommandsNameAWrongAdvertisedAddress(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s, dead := startDev(t), deadBroker(t)
 	env := []string{"CHRONOS_BOOTSTRAP=" + s.kafka}
 	expect(t, env, "produce orders", 0, "sent")

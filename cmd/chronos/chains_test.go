@@ -55,6 +55,7 @@ func cancellationOf(id string, partition int) string {
 
 func TestACancellationEndsAChain(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for name, count := range map[string]int{"single node": 1, "cluster": 3} {
 		t.Run(name, func(t *testing.T) {
 			first := startInnerBrokers(t, count)[0].config
@@ -77,6 +78,7 @@ func TestACancellationEndsAChain(t *testing.T) {
 
 // The team has the manual's ACLs for the queue q, and none for Foreign. It is anonymous, so a refusal is a 401.
 func TestAChainUnderACLs(t *testing.T) {
+	t.Parallel()
 	s := startInProcess(t)
 	c := chains{newDataClient(t, s.KafkaAddr().String(), s.HTTPAddr().String())}
 	c.request("POST", "/v1/queues", `{"name":"q","partitions":2}`)

@@ -96,6 +96,7 @@ func run(t *testing.T, cmd *exec.Cmd) (code int, stdout, stderr string) {
 }
 
 func TestUsageErrorsExitWithOneLine(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		args []string
 		env  string
@@ -130,6 +131,7 @@ func TestUsageErrorsExitWithOneLine(t *testing.T) {
 }
 
 func TestHelpVersionCompletion(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ args, want string }{
 		{"", "serve"},
 		{"--help", "chronos-schedule-delay"},
@@ -149,6 +151,7 @@ func TestHelpVersionCompletion(t *testing.T) {
 }
 
 func TestStorageFailureExitsAtOnceWithOneLine(t *testing.T) {
+	t.Parallel()
 	cmd := command(t)
 	cmd.Env = append(cmd.Env, asCommand+"=storage-failure")
 	code, _, stderr := run(t, cmd)
@@ -322,6 +325,7 @@ func serveAndStop(t *testing.T) {
 }
 
 func TestSecondStartNamesLockHolder(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	r := start(t, dir)
 	for name, httpAddr := range map[string]string{
@@ -343,6 +347,7 @@ func TestSecondStartNamesLockHolder(t *testing.T) {
 }
 
 func TestAddressInUse(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	for flag, args := range map[string][]string{
 		"--kafka-addr": {"--kafka-addr", r.kafka, "--http-addr", "127.0.0.1:0"},
@@ -361,6 +366,7 @@ func TestAddressInUse(t *testing.T) {
 // TestLogFlags checks that --log-level filters log lines and that --log-format selects their
 // encoding.
 func TestLogFlags(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]string{
 		"--log-level=info --log-format=console": "\tINFO\t",
 		"--log-level=info --log-format=json":    `{"level":"info"`,

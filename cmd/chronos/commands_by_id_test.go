@@ -12,6 +12,7 @@ import (
 // Each command either acts on the record of an ID, or names its state. Without history, only the lists know it.
 func TestCommandsByIDFindEveryState(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for name, historyMs := range map[string]int{"history": 3_600_000, "no_history": 0} {
 		t.Run(name, func(t *testing.T) { testCommandsByID(t, historyMs) })
 	}
@@ -81,6 +82,7 @@ func testCommandsByID(t *testing.T, historyMs int) {
 }
 
 func TestHistoryOfADeadJobOutlivesItsEventsAndEndsWithItsCancellation(t *testing.T) {
+	t.Parallel()
 	const history = "GET /v1/schedules/history?id="
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1")
@@ -100,6 +102,7 @@ func TestHistoryOfADeadJobOutlivesItsEventsAndEndsWithItsCancellation(t *testing
 }
 
 func TestACommandCancelsJobsInEveryState(t *testing.T) {
+	t.Parallel()
 	for name, selection := range map[string]string{"id": "--id user-1/a", "prefix": "--id-prefix user-1/ --yes"} {
 		t.Run(name, func(t *testing.T) {
 			s := newQueueSession(t)
@@ -148,6 +151,7 @@ func TestACommandCancelsJobsInEveryState(t *testing.T) {
 
 // The leader pauses between two rounds of tidying, so most of these histories come before its next one.
 func TestHistoryShowsAWithdrawalAtOnce(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails --backoff 1h")
 	const post = "POST /v1/queues/mails/records "

@@ -27,6 +27,7 @@ func eachCommand(cmd *cobra.Command, visit func(*cobra.Command)) {
 // TestShorthandsAreConsistent checks that a flag has the same shorthand in all commands, and that a
 // shorthand stands for the same flag in all commands.
 func TestShorthandsAreConsistent(t *testing.T) {
+	t.Parallel()
 	type use struct{ value, path string }
 	shorthands, names := map[string]use{}, map[string]use{}
 	eachCommand(newRoot(), func(cmd *cobra.Command) {
@@ -59,6 +60,7 @@ func TestShorthandsAreConsistent(t *testing.T) {
 // TestCommandsHaveTheCommonFlags checks for --topic on commands with a TOPIC argument, for
 // --dry-run and --yes on destructive commands, and for the flags of bench and profile.
 func TestCommandsHaveTheCommonFlags(t *testing.T) {
+	t.Parallel()
 	destructive := []string{
 		"cancel", "move", "now", "reset", "redrive", "delete", "abort", "recover", "upgrade",
 		"drain", "balance", "replicas", "prune",
@@ -88,6 +90,7 @@ func TestCommandsHaveTheCommonFlags(t *testing.T) {
 // TestPausedTopicIsShown checks that each command reports a pause, and only while it lasts.
 func TestPausedTopicIsShown(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	r := start(t, t.TempDir())
 	defer r.stop(t, syscall.SIGTERM)
 	kafka, http := " --bootstrap "+r.kafka, " --http "+r.http
@@ -122,6 +125,7 @@ func TestPausedTopicIsShown(t *testing.T) {
 
 // TestReceiptUsesTheServersClock runs schedule put with a clock that is wrong by an hour.
 func TestReceiptUsesTheServersClock(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	defer r.stop(t, syscall.SIGTERM)
 	s := &commandtest.Transcript{T: t, Clock: clock.NewManual(time.Now().Add(-time.Hour)), Addr: r.http}
@@ -146,6 +150,7 @@ func TestReceiptUsesTheServersClock(t *testing.T) {
 }
 
 func TestClusterWaitOnASingleNode(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	if code, out, errs := run(t, command(t, "cluster", "wait", "--http", r.http)); code != 0 ||
 		!strings.Contains(out, "the server is ready") {

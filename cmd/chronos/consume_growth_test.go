@@ -13,6 +13,7 @@ import (
 )
 
 func TestConsumeReadsAddedPartitions(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	if err := produceText(s, "old\n", "orders"); err != nil {

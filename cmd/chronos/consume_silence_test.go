@@ -98,6 +98,7 @@ func scriptedBroker(t *testing.T, tail func(isProbe bool, p *kmsg.FetchResponseT
 }
 
 func TestOnlyAResponseEndsAnExport(t *testing.T) {
+	t.Parallel()
 	type response = kmsg.FetchResponseTopicPartition
 	// Each case has the response until some probes were sent, and the batch that follows it.
 	for name, c := range map[string]struct {
@@ -144,6 +145,7 @@ func TestOnlyAResponseEndsAnExport(t *testing.T) {
 }
 
 func TestAnExportEndsInAnAbortedTransaction(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.kafka), kgo.TransactionalID("t"), kgo.DefaultProduceTopic("orders"))
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 
 // TestProduceAndConsume sends lines and files, and reads them back in several ways.
 func TestProduceAndConsume(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	produce := func(in string, line ...string) error {
@@ -87,6 +88,7 @@ func TestProduceAndConsume(t *testing.T) {
 // TestProduceMoreThanABatch checks that a backlog of lines is split into batches that fit the
 // default size limit, and that a large file can be sent to a topic with a higher limit.
 func TestProduceMoreThanABatch(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	file := filepath.Join(t.TempDir(), "large")
@@ -111,6 +113,7 @@ func TestProduceMoreThanABatch(t *testing.T) {
 // TestRejectedLineIsNotStored checks that produce does not store a rejected record while it tries
 // to obtain the server's error message.
 func TestRejectedLineIsNotStored(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir(), "--topic-defaults", "max.decompressed.message.bytes=1000")
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	cmd := commands.NewProduce(s.Clock)
@@ -134,6 +137,7 @@ func produceText(s *commandtest.Transcript, in string, line ...string) error {
 // TestInputIsNotIgnored checks that a flag that cannot be honored causes an error that gives the
 // reason.
 func TestInputIsNotIgnored(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	if err := produceText(s, "one\ntwo\n", "orders", "-p", "0"); err != nil {

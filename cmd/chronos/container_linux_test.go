@@ -36,6 +36,7 @@ func (s queueSession) startAsProcess1(script string) (*exec.Cmd, *bufio.Reader) 
 
 func TestAWorkerAsProcess1CollectsOrphansAndStopsInOrder(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s, gate := newQueueSession(t), filepath.Join(t.TempDir(), "gate")
 	s.expect("queue create mails --partitions 1")
 	// kill -0 also finds a zombie.
@@ -69,6 +70,7 @@ func TestAWorkerAsProcess1CollectsOrphansAndStopsInOrder(t *testing.T) {
 
 func TestAWorkerAsProcess1KeepsItsExitCode(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for script, want := range map[string]int{"exit 127": exitFailed, "kill -9 $PPID": 128 + 9} {
 		s := newQueueSession(t)
 		s.expect("queue create mails --partitions 1")

@@ -12,6 +12,7 @@ import (
 
 func TestAContainerKeepsItsDataAndNamesTheConflict(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	image, named, file := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "chronosdb.yaml")
 	if err := os.WriteFile(file, []byte("data-dir: "+named), 0o600); err != nil {
 		t.Fatal(err)
@@ -38,6 +39,7 @@ func TestAContainerKeepsItsDataAndNamesTheConflict(t *testing.T) {
 }
 
 func TestAFlagOfTheServerSuggestsServe(t *testing.T) {
+	t.Parallel()
 	for _, line := range []string{"--dev", "--dev serve", "--data-dir /data --dev"} {
 		expect(t, nil, line, exitUsage, "did you mean chronos serve "+strings.Fields(line)[0]+"?")
 	}

@@ -40,6 +40,7 @@ func (s queueSession) wantOutput(line string, texts ...string) {
 
 func TestARedriveLeavesAJobThatTheQueueWouldNotGet(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1", "queue create old --partitions 1 --group mails")
 	s.kill("old", `{"value":"first","schedule":{"id":"a"}}`)
@@ -68,6 +69,7 @@ func TestARedriveLeavesAJobThatTheQueueWouldNotGet(t *testing.T) {
 
 func TestARedriveReachesAnUnreadTopicOnlyOnPurpose(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const warning = "its workers do not get them"
 	s := newQueueSessionIn(t, t.TempDir())
 	s.expect("queue create mails --partitions 1", "queue create old --partitions 1 --group mails")
@@ -92,6 +94,7 @@ func TestARedriveReachesAnUnreadTopicOnlyOnPurpose(t *testing.T) {
 
 func TestCopiedHeadersGiveADeadJobNoID(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for _, copies := range []string{"true", "false"} {
 		s := newQueueSession(t)
 		s.expect("queue create mails --partitions 1",
@@ -110,6 +113,7 @@ func TestCopiedHeadersGiveADeadJobNoID(t *testing.T) {
 
 func TestHistoryAgreesWithTheListOfDeadJobs(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const history = "GET /v1/schedules/history?id="
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1")
@@ -128,6 +132,7 @@ func TestHistoryAgreesWithTheListOfDeadJobs(t *testing.T) {
 
 // The group other is behind, and obeys the cancellations.
 func TestARevivedJobReachesAllGroupsDespiteAStoredCutoff(t *testing.T) {
+	t.Parallel()
 	for _, copies := range []string{"true", "false"} {
 		s := newReplaySession(t)
 		s.expect("queue create mails --partitions 1 --attempts 1", "queue create mails --group other --attempts 1",
@@ -150,6 +155,7 @@ func TestARevivedJobReachesAllGroupsDespiteAStoredCutoff(t *testing.T) {
 
 func TestTopicsOfJobsRefuseCompaction(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const compact, refusal = " --config cleanup.policy=compact", "set cleanup.policy=delete"
 	s := newQueueSessionIn(t, t.TempDir())
 	s.expect("queue create mails", "topic create state"+compact, "topic alter mails --config retention.ms=1000")
@@ -167,6 +173,7 @@ func TestTopicsOfJobsRefuseCompaction(t *testing.T) {
 // Until version 0.6.0, a queue's dead-letter topic had the same configs with the flag as without.
 func TestOnlyTheFlagLetsDeadJobsExpire(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s := newQueueSessionIn(t, t.TempDir())
 	s.wantOutput("queue create mails", "until you redrive or drop it")
 	s.wantOutput("queue create mails --dead-letter-retention 30d", "retention.wait=false (added)", "keeps it for 30d")

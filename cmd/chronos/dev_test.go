@@ -26,6 +26,7 @@ func wantOutput(t *testing.T, wantCode int, pattern string, args ...string) stri
 }
 
 func TestDevServerAdvancesItsClockAndKeepsNoData(t *testing.T) {
+	t.Parallel()
 	temp := t.TempDir()
 	cmd := command(t, "serve", "--dev", "--kafka-addr=127.0.0.1:0", "--http-addr=127.0.0.1:0")
 	cmd.Env = append(cmd.Env, "TMPDIR="+temp, "CHRONOS_DATA_DIR="+filepath.Join(temp, "overridden"))
@@ -71,6 +72,7 @@ func TestDevServerAdvancesItsClockAndKeepsNoData(t *testing.T) {
 }
 
 func TestDevIsRefusedWithDataDirOrClusterFlags(t *testing.T) {
+	t.Parallel()
 	for _, flag := range []string{"--data-dir=data", "--peer-addr=127.0.0.1:0", "--join=127.0.0.1:1", "--weight=5"} {
 		name, _, _ := strings.Cut(flag, "=")
 		wantOutput(t, exitUsage, "remove either --dev or "+name, "serve", "--dev", flag)
@@ -78,12 +80,14 @@ func TestDevIsRefusedWithDataDirOrClusterFlags(t *testing.T) {
 }
 
 func TestAdvanceIsRefusedWithoutDev(t *testing.T) {
+	t.Parallel()
 	s := start(t, t.TempDir())
 	defer s.stop(t, syscall.SIGTERM)
 	wantOutput(t, exitFailed, "chronos serve --dev", "clock", "advance", "14d", "--http", s.http)
 }
 
 func TestRelativeTimesFollowAnAdvance(t *testing.T) {
+	t.Parallel()
 	cmd := command(t, "serve", "--dev", "--kafka-addr=127.0.0.1:0", "--http-addr=127.0.0.1:0")
 	cmd.Env = append(cmd.Env, "TMPDIR="+t.TempDir())
 	s := startCommand(t, cmd)

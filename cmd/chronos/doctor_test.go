@@ -14,6 +14,7 @@ import (
 
 // TestDoctor runs chronos doctor against healthy and unhealthy servers and data directories.
 func TestDoctor(t *testing.T) {
+	t.Parallel()
 	dir, r := startWithRecords(t)
 	doctor := func(args ...string) (code int, stdout, stderr string) {
 		t.Helper()
@@ -70,6 +71,7 @@ func TestDoctor(t *testing.T) {
 // memory.
 func TestDoctorReportsServerConditions(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	cmd := command(t, serveArgs(t.TempDir())...)
 	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")
 	r := startCommand(t, cmd)
@@ -91,6 +93,7 @@ func TestDoctorReportsServerConditions(t *testing.T) {
 // but garbage collection uses much of the CPU, so the log and /health must give the reason.
 func TestLowGOMEMLIMITIsReported(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	cmd := command(t, serveArgs(t.TempDir())...)
 	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")
 	r := startCommand(t, cmd)

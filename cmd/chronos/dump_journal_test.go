@@ -14,6 +14,7 @@ import (
 // TestDumpOfTheCommitJournal dumps a journal with inline and reference entries, and then a corrupt
 // journal.
 func TestDumpOfTheCommitJournal(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "journal")
 	b := oneBatch(t, "inline value")
 	j, err := journal.Open(journal.Options{FS: vfs.OS(), Dir: dir, FileBytes: 1 << 20})

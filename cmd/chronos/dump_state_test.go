@@ -62,6 +62,7 @@ func writeUnreplayed(t *testing.T, b batch.Batch, path string) {
 // TestDumpOfAuxiliaryLogFiles dumps a compaction state file, an unfinished swap file and a file of
 // unreplayed journal entries, first intact and then corrupt.
 func TestDumpOfAuxiliaryLogFiles(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	text := "chronosdb compaction 1\ngaps-below 12\nclean-to 34\n"
 	text += fmt.Sprintf("crc32c %08x\n", crc32.Checksum([]byte(text), crc32.MakeTable(crc32.Castagnoli)))
@@ -105,6 +106,7 @@ func TestDumpOfAuxiliaryLogFiles(t *testing.T) {
 // TestDumpOfADeletedTopic checks that files missing from a directory that is being removed are not
 // reported as corruption, and that a path that never existed is not reported as removed.
 func TestDumpOfADeletedTopic(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	disk := vfs.NewFaulty(vfs.OS())
 	m, err := replication.Open(replication.Options{DataDir: dir, FS: disk, Manual: true})

@@ -7,6 +7,7 @@ import (
 )
 
 func TestAListHasTheLastRunOfEachRecurringRecord(t *testing.T) {
+	t.Parallel()
 	const list = "GET /v1/schedules?last_run=true&topic=mails"
 	s := newQueueSession(t)
 	work := func(group, status string) {
@@ -37,6 +38,7 @@ func TestAListHasTheLastRunOfEachRecurringRecord(t *testing.T) {
 }
 
 func TestARedriveKeepsAQueueUnique(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails --unique")
 	for range 3 {
@@ -58,6 +60,7 @@ func TestARedriveKeepsAQueueUnique(t *testing.T) {
 }
 
 func TestInterfacesWarnOfAUsedRun(t *testing.T) {
+	t.Parallel()
 	const put, move = "schedule put -t NAME --id a --value v -p 0 ", `POST /v1/schedules/move {"topic":"NAME",`
 	daily, warns := []string{put + "--every 24h"}, interfaceOutcome{warnings: []string{"uses up the next run"}}
 	compareInterfaces(t, []interfaceCase{
@@ -72,6 +75,7 @@ func TestInterfacesWarnOfAUsedRun(t *testing.T) {
 }
 
 func TestNamesThatUsersGuess(t *testing.T) {
+	t.Parallel()
 	running := startInProcess(t)
 	s := &interfaceSession{t, running.KafkaAddr().String(), running.HTTPAddr().String(), "mails"}
 	soon := time.Now().UTC().AddDate(0, 0, 2).Format(time.DateOnly)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestDescribedLagBelowTheStart(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	if err := produceText(s, strings.Repeat("x\n", 100), "orders"); err != nil {

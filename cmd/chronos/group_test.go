@@ -38,6 +38,7 @@ func groupClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 // TestGroupCommand inspects and changes empty groups on a real server. The following tests cover
 // groups with members.
 func TestGroupCommand(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	client := groupClient(t, r.kafka, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.AllowAutoTopicCreation())
 	const day = 24 * 60 * 60 * 1000
@@ -101,6 +102,7 @@ func TestGroupCommand(t *testing.T) {
 // assignment). The command must show the member, and reject reset and delete until the member has
 // left.
 func TestGroupCommandKnowsBothProtocols(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	client := groupClient(t, r.kafka, kgo.ClientID("worker"), kgo.ConsumerGroup("billing"),
 		kgo.ServerSideBalancer(), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
@@ -165,6 +167,7 @@ var (
 // TestGroupCommandProtectsActiveGroups checks that a group with members can be described, but not
 // reset or deleted. It uses kfake, where a member joins without delay.
 func TestGroupCommandProtectsActiveGroups(t *testing.T) {
+	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "orders"))
 	if err != nil {
 		t.Fatal(err)

@@ -37,6 +37,7 @@ const (
 // transactions.
 func TestOperationsOnOneIDKeepTheirOrder(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for name, brokers := range map[string]int{"single node": 1, "cluster": 3} {
 		t.Run(name, func(t *testing.T) {
 			h := newOrderHistory(t, brokers, seeds.New(t))

@@ -54,6 +54,7 @@ func (s queueSession) partitionOfID(id string) int32 {
 }
 
 func TestScheduleIDChoosesThePartition(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("topic create jobs --partitions 7")
 	java := kgo.StickyKeyPartitioner(nil).ForTopic("")
@@ -85,6 +86,7 @@ func TestScheduleIDChoosesThePartition(t *testing.T) {
 }
 
 func TestADeclarationWithoutAnEffectSaysSo(t *testing.T) {
+	t.Parallel()
 	const post = `POST /v1/topics/jobs/records {"value":"v","schedule":{"id":"pay","every":"1h","count":1}}`
 	s := newQueueSession(t)
 	put := func(want string) {
@@ -111,6 +113,7 @@ func TestADeclarationWithoutAnEffectSaysSo(t *testing.T) {
 
 func TestClientThatBreaksAControlIsReported(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	byCRC := kgo.RecordPartitioner(kgo.StickyKeyPartitioner(
 		func(key []byte, n int) int { return int(crc32.ChecksumIEEE(key) % uint32(n)) }))
 	scatter := func(s queueSession, topic, value string, headers ...string) {

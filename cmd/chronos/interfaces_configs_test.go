@@ -12,6 +12,7 @@ func storedTopicConfigs(s *interfaceSession, _ interfaceReply) string {
 }
 
 func TestInterfacesAgreeOnConfigs(t *testing.T) {
+	t.Parallel()
 	given := []string{"topic create NAME --config retention.ms=5000"}
 	compareInterfaces(t, []interfaceCase{
 		{

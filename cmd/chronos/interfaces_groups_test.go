@@ -50,6 +50,7 @@ func joinAsMember(s *interfaceSession) {
 }
 
 func TestInterfacesAgreeOnLag(t *testing.T) {
+	t.Parallel()
 	const command, route = "group describe NAME -o json", "GET /v1/groups/NAME"
 	compareInterfaces(t, []interfaceCase{
 		{
@@ -70,6 +71,7 @@ func TestInterfacesAgreeOnLag(t *testing.T) {
 
 func TestInterfacesAgreeOnResets(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const unchanged, leftOut = "map[0:2]", "leaves out 1 partition of NAME"
 	reset := func(name, flags, fields string, want interfaceOutcome) interfaceCase {
 		return interfaceCase{
@@ -122,6 +124,7 @@ func checkGroupWithOfflinePartition(s *interfaceSession) {
 
 // The fake brokers have no HTTP API, and only the requests of one version of Apache Kafka.
 func TestGroupCommandNeedsOnlyKafka(t *testing.T) {
+	t.Parallel()
 	for _, versions := range []*kversion.Versions{kversion.V2_4_0(), kversion.V3_6_0(), kversion.Stable()} {
 		fake, err := kfake.NewCluster(kfake.SeedTopics(2, "orders"), kfake.MaxVersions(versions))
 		if err != nil {

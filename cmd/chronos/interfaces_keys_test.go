@@ -9,6 +9,7 @@ import (
 )
 
 func TestGrowingAQueueThatControlsKeysWarns(t *testing.T) {
+	t.Parallel()
 	var cases []interfaceCase
 	for flag, warns := range map[string]bool{
 		"--ordered": true, "--key-concurrency 1": true, "--key-rate 5/s": true, "--concurrency 1": false,
@@ -26,6 +27,7 @@ func TestGrowingAQueueThatControlsKeysWarns(t *testing.T) {
 
 func TestAQueueThatControlsKeysHasOnePartition(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	var cases []interfaceCase
 	for _, c := range []struct{ flag, value, partitions string }{
 		{"ordered", "true", "1"},

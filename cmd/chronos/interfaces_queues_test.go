@@ -28,6 +28,7 @@ func storedLimits(s *interfaceSession, _ interfaceReply) string {
 
 func TestInterfacesAgreeOnLimits(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	var cases []interfaceCase
 	for _, l := range []struct{ flag, value, field, config string }{
 		{"ordered", "true", `"key_ordering":true`, "key.ordering.enable=true"},
@@ -66,6 +67,7 @@ func TestInterfacesAgreeOnLimits(t *testing.T) {
 }
 
 func TestInterfacesAgreeOnUpdatingAQueue(t *testing.T) {
+	t.Parallel()
 	given := []string{"queue create NAME --partitions 2"}
 	update := func(flag, value, setting, want string) interfaceCase {
 		return interfaceCase{
@@ -102,6 +104,7 @@ func TestInterfacesAgreeOnUpdatingAQueue(t *testing.T) {
 }
 
 func TestInterfacesRefuseTheRemovedOptionsOfReplacement(t *testing.T) {
+	t.Parallel()
 	const config = metadata.ConfigScheduleReplaceJobs
 	refused := interfaceOutcome{refusal: config + " cannot be set; remove it"}
 	compareInterfaces(t, []interfaceCase{
@@ -130,6 +133,7 @@ func TestInterfacesRefuseTheRemovedOptionsOfReplacement(t *testing.T) {
 }
 
 func TestInterfacesAgreeOnQueueWarnings(t *testing.T) {
+	t.Parallel()
 	given := []string{"queue create NAME --partitions 2"}
 	const partly = "unique only within each of the 2 partitions of NAME"
 	unique := interfaceOutcome{state: "unique.enable=true", warnings: []string{partly}}

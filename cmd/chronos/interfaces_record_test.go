@@ -111,6 +111,7 @@ var recordCases = []struct {
 
 func TestInterfacesAgreeOnRecords(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	var all []interfaceCase
 	for _, r := range recordCases {
 		add := func(name, via, arguments string, c interfaceCase) {

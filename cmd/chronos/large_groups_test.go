@@ -36,6 +36,7 @@ var (
 // node, and the loss of each broker of a cluster.
 func TestLargeGroupRequests(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for _, count := range []int{1, 3} {
 		t.Run(fmt.Sprint(count, " brokers"), func(t *testing.T) {
 			brokers := startInnerBrokers(t, count, "--group-initial-rebalance-delay=0s",

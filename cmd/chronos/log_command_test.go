@@ -161,6 +161,7 @@ func mapsEqual(a, b map[string]string) bool {
 // TestVerifyAfterAKill checks that the files of a killed server are not reported as corrupt, even
 // before recovery.
 func TestVerifyAfterAKill(t *testing.T) {
+	t.Parallel()
 	dir, r := startWithRecords(t)
 	r.stop(t, syscall.SIGKILL)
 	code, stdout, stderr := run(t, command(t, "log", "verify", "--data-dir", dir))
@@ -171,6 +172,7 @@ func TestVerifyAfterAKill(t *testing.T) {
 
 // TestVerifyIsInterrupted checks that an interrupted verification does not report success.
 func TestVerifyIsInterrupted(t *testing.T) {
+	t.Parallel()
 	dir, r := startWithRecords(t)
 	r.stop(t, syscall.SIGTERM)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -188,6 +190,7 @@ func TestVerifyIsInterrupted(t *testing.T) {
 // name the file.
 func TestLogCommandsReportCorruption(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	dir, r := startWithRecords(t)
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Fatalf("exit %d", code)
@@ -224,6 +227,7 @@ func TestLogCommandsReportCorruption(t *testing.T) {
 }
 
 func TestLogCommandInvalidInput(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]string{
 		"log dmup":               `did you mean "dump"?`,
 		"log dump":               "takes one path",

@@ -131,7 +131,8 @@ func TestLogCommandsOnMangledFiles(t *testing.T) {
 	}
 }
 
-// dumpMangled dumps a file or directory in both output formats.
+// dumpMangled dumps a file or directory in both output formats. It counts the allocations of the whole process, so
+// its test is not parallel.
 func dumpMangled(t *testing.T, path string) {
 	t.Helper()
 	var before, after runtime.MemStats

@@ -83,6 +83,7 @@ func TestABlockedLogStopsNoExit(t *testing.T) {
 
 func TestLogLevelCommand(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	r := start(t, t.TempDir(), "--log-level=error")
 	for _, step := range []struct {
 		args string

@@ -34,6 +34,7 @@ func (s queueSession) wantResponse(line, want string) {
 // Each list would have to read more than one request may, and history has no delivery.
 func TestAnIDIsFoundBehindManyOtherJobs(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const history = "GET /v1/schedules/history?topic=mails&id="
 	dir := t.TempDir()
 	s := newQueueSessionIn(t, dir)
@@ -70,6 +71,7 @@ func TestAnIDIsFoundBehindManyOtherJobs(t *testing.T) {
 }
 
 func TestADeadLetterWithoutItsRecordIsFoundByID(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1",
 		"share config mails --config errors.deadletterqueue.copy.record.enable=false")
@@ -85,6 +87,7 @@ func TestADeadLetterWithoutItsRecordIsFoundByID(t *testing.T) {
 // The prefix leaves more gaps among the dead letters than 32 KiB can describe.
 func TestAPrefixTidiesEveryOtherDeadJob(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const rounds = 22
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1")

@@ -66,6 +66,7 @@ func (s queueSession) failJobs(count int, fields func(i int) string) {
 
 func TestJobsWithTheNewestFailureFirst(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const failed, ready = 90, 6
 	s := newQueueSession(t)
 	// Each partition gets its own partition of dead letters, in which the times then ascend strictly.
@@ -127,6 +128,7 @@ func TestJobsWithTheNewestFailureFirst(t *testing.T) {
 }
 
 func TestRetriesDoNotRepeatOnceTheyAreTooManyToSort(t *testing.T) {
+	t.Parallel()
 	const count, list = 9, "GET /v1/shares/mails/jobs?order=newest_failure&limit=4"
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1 --backoff 1h --lock 10m")
@@ -161,6 +163,7 @@ func TestRetriesDoNotRepeatOnceTheyAreTooManyToSort(t *testing.T) {
 
 func TestNewestFailuresWithAnOfflinePartition(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const list = "GET /v1/shares/mails/jobs?order=newest_failure&limit=1"
 	for topic, test := range map[string]struct{ marker, first string }{
 		"mails": {"value of 1", "dead"}, "dlq.mails": {"__dlq.errors.topic", "waiting"},
@@ -199,6 +202,7 @@ func TestNewestFailuresWithAnOfflinePartition(t *testing.T) {
 
 func TestBothEndsOfAReasonAreKeptAndShown(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const start, end = "Traceback (most recent call last):", "KeyError: to"
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1 --backoff 1h")
@@ -217,6 +221,7 @@ func TestBothEndsOfAReasonAreKeptAndShown(t *testing.T) {
 
 func TestJobShowsTheNewestOfAnID(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1", "queue create old --partitions 1 --group mails")
 	s.kill("mails", `{"value":"first","schedule":{"id":"a"}}`)
@@ -236,6 +241,7 @@ func TestJobShowsTheNewestOfAnID(t *testing.T) {
 
 func TestJobShowsATracebackOnceInLines(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1")
 	s.call(`POST /v1/topics/mails/records {"value":"v"}`)

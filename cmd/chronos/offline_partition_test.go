@@ -25,6 +25,7 @@ import (
 // still describe and read the other partition.
 func TestCommandsWithAnOfflinePartition(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	dir := t.TempDir()
 	r := start(t, dir, "--num-partitions", "2")
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
@@ -69,6 +70,7 @@ func TestCommandsWithAnOfflinePartition(t *testing.T) {
 
 // TestConsumeWaitsForAnElection shows a partition without a leader in the first Metadata response.
 func TestConsumeWaitsForAnElection(t *testing.T) {
+	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))
 	if err != nil {
 		t.Fatal(err)

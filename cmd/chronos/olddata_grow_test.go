@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -31,6 +31,7 @@ const lastSingle = "testdata/data-65959b8.tar.zst"
 // transactions and message IDs have long expired in real time.
 func TestOldDataGrows(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for name, isKilled := range map[string]bool{"three brokers": false, "the first is killed": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -78,19 +79,23 @@ func growOld(t *testing.T) *grownCluster {
 	return g
 }
 
-// portsTried keeps parallel tests from choosing the same ports.
-var portsTried atomic.Int32
-
 // freeAddrs returns n unused addresses below the ephemeral port range. An outgoing connection could
-// take an ephemeral port while its broker is down.
+// take an ephemeral port while its broker is down. The UDP port of the same number reserves each
+// one until the test ends, also against other processes.
 func freeAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
-	for len(addrs) < n {
-		port := 10_000 + os.Getpid()%900*10 + int(portsTried.Add(1))
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
-			addrs = append(addrs, l.Addr().String())
-			defer l.Close()
-		} else if !errors.Is(err, syscall.EADDRINUSE) {
+	for port := 10_000 + rand.IntN(9000); len(addrs) < n; port++ {
+		addr := fmt.Sprint("127.0.0.1:", port)
+		hold, err := net.ListenPacket("udp", addr)
+		var probe net.Listener
+		if err == nil {
+			t.Cleanup(func() { _ = hold.Close() })
+			probe, err = net.Listen("tcp", addr)
+		}
+		if err == nil {
+			addrs, err = append(addrs, addr), probe.Close()
+		}
+		if err != nil && !errors.Is(err, syscall.EADDRINUSE) {
 			t.Fatal(err)
 		}
 	}

@@ -50,6 +50,7 @@ const unreplayedFormat = 7
 // archive with TestWriteOldData and keep the existing ones.
 func TestOldData(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	files, err := filepath.Glob(filepath.Join("testdata", "data-*.tar.zst"))
 	if err != nil || len(files) == 0 {
 		t.Fatal("there is no old data directory: ", err)

@@ -14,6 +14,7 @@ import (
 // A queue whose group has another name is ordered from its creation on, too.
 func TestAPlainJobFollowsTheHeldJobOfItsKey(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s := newQueueSessionIn(t, t.TempDir()) // The manual's team has no transactional IDs.
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.server.kafka), kgo.TransactionalID("t"))
 	if err != nil {

@@ -77,6 +77,7 @@ func topicCases(t *testing.T) (run func(topic string, test func(s queueSession, 
 }
 
 func TestPreviewsOfPendingRecords(t *testing.T) {
+	t.Parallel()
 	run, at := topicCases(t)
 	for name, filter := range map[string]string{
 		"all": "", "key": `,"key":"k"`, "prefix": `,"id_prefix":"r"`, "due": fmt.Sprint(`,"due_to":`, inDays(9)),
@@ -135,6 +136,7 @@ func TestPreviewsOfPendingRecords(t *testing.T) {
 }
 
 func TestASeriesRunsOnlyAsShown(t *testing.T) {
+	t.Parallel()
 	run, at := topicCases(t)
 	run("runs", func(s queueSession, of string) {
 		s.add("runs", "hourly", 1, `,"every":"1h","in":"1h"`)
@@ -219,6 +221,7 @@ func confirm(open string, dryRun httpapi.BulkResponse) string {
 
 func TestARepeatedDeliveryOfManySeriesUsesOneRunOfEach(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const series, open = 2500, bulkMove + `{"topic":"many","key":"k","in":"0s"`
 	s := newQueueSessionIn(t, t.TempDir())
 	s.expect("topic create many --partitions 1")
@@ -240,6 +243,7 @@ func TestARepeatedDeliveryOfManySeriesUsesOneRunOfEach(t *testing.T) {
 
 func TestAChangeOfABusyTopicSucceedsAtTheFirstTry(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const perSecond, perRequest = 10_000, 500
 	for name, change := range map[string][2]string{
 		"all": {bulkCancel, ""}, "key": {bulkCancel, `,"key":"k"`},
@@ -296,6 +300,7 @@ func TestAChangeOfABusyTopicSucceedsAtTheFirstTry(t *testing.T) {
 }
 
 func TestPreviewsOfJobs(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	const queue = "/v1/shares/mails"
 	s.expect("queue create mails --partitions 1")
@@ -323,6 +328,7 @@ func TestPreviewsOfJobs(t *testing.T) {
 }
 
 func TestPreviewsOfTopicsAndGroups(t *testing.T) {
+	t.Parallel()
 	s := newQueueSessionIn(t, t.TempDir())
 	const describe = "GET /v1/topics/mails?queues=true"
 	remove := func(shown string) string { return "DELETE /v1/topics/mails?preview=" + s.tokenOf(shown) }

@@ -34,6 +34,7 @@ func storedLines(err error) (lines []string) {
 }
 
 func TestFailedImportNamesTheStoredLines(t *testing.T) {
+	t.Parallel()
 	c := recordCommands{t, startInProcess(t).KafkaAddr().String()}
 	for i, test := range []struct{ partitions, lines, invalid int }{{1, 3, 3}, {1, 20_000, 900}, {4, 20_000, 900}} {
 		topic := fmt.Sprint("orders", i)
@@ -65,6 +66,7 @@ func TestFailedImportNamesTheStoredLines(t *testing.T) {
 
 // A broker may have appended a batch before each of these failures. io.EOF closes the connection.
 func TestRefusedRetryHasAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	for _, first := range []error{kerr.NotLeaderForPartition, kerr.RequestTimedOut, io.EOF} {
 		cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))
 		if err != nil {

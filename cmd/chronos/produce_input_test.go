@@ -67,6 +67,7 @@ func writeInput(t *testing.T, text string) string {
 }
 
 func TestProduceReadsSavedText(t *testing.T) {
+	t.Parallel()
 	c := recordCommands{t, start(t, t.TempDir()).kafka}
 	const wide = "\xff\xfea\x00\r\x00\n\x00b\x00\r\x00\n\x00"
 	file := writeInput(t, wide)
@@ -96,6 +97,7 @@ func TestProduceReadsSavedText(t *testing.T) {
 }
 
 func TestProduceErrorCountsTheSentRecords(t *testing.T) {
+	t.Parallel()
 	c := recordCommands{t, start(t, t.TempDir()).kafka}
 	_, _, err := c.tryProduce("", "orders", "-K", ":", "-l", writeInput(t, "a:1\n\nb:2\nc\nd:4\n"))
 	wantWords(t, err, `input.txt, line 4: there is no ":"`, "sent before it: 2 records")
@@ -107,6 +109,7 @@ func TestProduceErrorCountsTheSentRecords(t *testing.T) {
 }
 
 func TestJSONRoundTrip(t *testing.T) {
+	t.Parallel()
 	c := recordCommands{t, start(t, t.TempDir()).kafka}
 	var want string
 	for i, fields := range []string{
@@ -130,6 +133,7 @@ func TestJSONRoundTrip(t *testing.T) {
 }
 
 func TestAKeptTimestampMustBePlausible(t *testing.T) {
+	t.Parallel()
 	c := recordCommands{t, start(t, t.TempDir()).kafka}
 	const line = `{"value":"a","timestamp_ms":1767225600}` + "\n"
 	_, _, err := c.tryProduce(line, "orders", "--input", "json", "--keep-timestamp")
@@ -141,6 +145,7 @@ func TestAKeptTimestampMustBePlausible(t *testing.T) {
 }
 
 func TestJSONCopyOfDeliveredRecord(t *testing.T) {
+	t.Parallel()
 	c := recordCommands{t, start(t, t.TempDir()).kafka}
 	c.produce("a\n", "orders", "--in", "1ms", "-H", "chronos-message-id=m")
 	delivered := c.consume("orders", "-n", "1", "-o", "json")
@@ -159,6 +164,7 @@ func TestJSONCopyOfDeliveredRecord(t *testing.T) {
 
 // TestProduceReceiptUsesTheServersClock runs produce with a clock that stands at a fixed date.
 func TestProduceReceiptUsesTheServersClock(t *testing.T) {
+	t.Parallel()
 	c := recordCommands{t, start(t, t.TempDir()).kafka}
 	began := time.Now()
 	earliest := began.Add(90 * time.Minute).Truncate(time.Millisecond)
@@ -174,6 +180,7 @@ func TestProduceReceiptUsesTheServersClock(t *testing.T) {
 }
 
 func TestProduceSendsAnEmptyLineWhileThePipeIsOpen(t *testing.T) {
+	t.Parallel()
 	addr := start(t, t.TempDir()).kafka
 	expect(t, nil, "topic create live --bootstrap "+addr, 0, "created")
 	cmd := command(t, "produce", "live", "--bootstrap", addr)
@@ -192,6 +199,7 @@ func TestProduceSendsAnEmptyLineWhileThePipeIsOpen(t *testing.T) {
 }
 
 func TestEmptyTopicFlagIsRefused(t *testing.T) {
+	t.Parallel()
 	for _, line := range []string{"produce --topic= data.json", "consume --topic= orders", "consume -t orders,"} {
 		expect(t, nil, line+" --bootstrap "+deadBroker(t), exitUsage, "--topic is empty")
 	}

@@ -17,6 +17,7 @@ import (
 )
 
 func TestProduceRespectsTopicSizeLimit(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir(), "--topic-defaults", "max.message.bytes=20000")
 	var varied strings.Builder // The server rejects data that compresses as well as one repeated letter.
 	for i := range 500 {
@@ -62,6 +63,7 @@ func wantWords(t *testing.T, err error, words ...string) {
 }
 
 func TestProduceReportsExhaustedRetries(t *testing.T) {
+	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))
 	if err != nil {
 		t.Fatal(err)

@@ -40,6 +40,7 @@ func watchWorker(t *testing.T, cmd *exec.Cmd) (notice string, job func() string)
 }
 
 func TestAWorkerWithANewGroupWaitsForItsQueue(t *testing.T) {
+	t.Parallel()
 	const create, reset = "queue create mails --group audit", "share reset audit --to-earliest --http HTTP --topic "
 	for name, lines := range map[string][]string{ // The last line ends the wait.
 		"another group's queue": {"queue create mails --partitions 1", create},
@@ -67,6 +68,7 @@ func TestAWorkerWithANewGroupWaitsForItsQueue(t *testing.T) {
 
 func TestAWorkerThatMayOnlyConsumeWaitsForItsQueue(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s := newSite(t)
 	s.expect("admin", teamCommands(t, "billing")[0], "") // The manual's command for producers and consumers.
 	s.expect("admin", "acl create billing describe-configs group:billing.* --deny", "")

@@ -80,6 +80,7 @@ func numbered(n int) (keys []string) {
 }
 
 func TestQueueCommands(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue list", "queue create mails --partitions 1 --backoff 1h")
 	s.Text.Reset()
@@ -117,6 +118,7 @@ func TestQueueCommands(t *testing.T) {
 
 // The steps of a purge go through a backlog that is larger than one step, and that keeps growing.
 func TestPurgeEndsAndSparesOtherQueues(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create a --partitions 1", "queue create b --group a", "queue create a --group other")
 	s.enqueue("a", numbered(15_000))
@@ -140,6 +142,7 @@ func TestPurgeEndsAndSparesOtherQueues(t *testing.T) {
 }
 
 func TestQueueDelete(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create plain --attempts 3", "queue create read", "group reset audit --topic read --to-earliest",
 		"queue create shared", "queue create shared --group second", "queue create urgent --group second",
@@ -159,6 +162,7 @@ func TestQueueDelete(t *testing.T) {
 }
 
 func TestQueueOverHTTP(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create typed --attempts 4 --backoff 10s --ordered --rate 5/s --partitions 6 -o json")
 	typed := strings.Split(s.Text.String(), "\n")[1]
@@ -187,6 +191,7 @@ func TestQueueOverHTTP(t *testing.T) {
 }
 
 func TestClientThatBreaksTheOrderIsReported(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mixed --ordered --partitions 6", "queue create alike --ordered --partitions 6",
 		"queue create unordered")

@@ -37,6 +37,7 @@ var queueSettings = map[string]struct{ value, changes string }{
 }
 
 func TestQueueConfigHasTheFlagsOfCreate(t *testing.T) {
+	t.Parallel()
 	flagsOf := func(verb string) *pflag.FlagSet {
 		cmd, _, err := newRoot().Find([]string{"queue", verb})
 		if err != nil {
@@ -93,6 +94,7 @@ func queueChange(arguments, flags, body string, want interfaceOutcome, given ...
 }
 
 func TestInterfacesChangeEverySettingOfAQueue(t *testing.T) {
+	t.Parallel()
 	var cases []interfaceCase
 	for _, flag := range slices.Sorted(maps.Keys(queueSettings)) {
 		one := queueSettings[flag]
@@ -111,6 +113,7 @@ func TestInterfacesChangeEverySettingOfAQueue(t *testing.T) {
 }
 
 func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
+	t.Parallel()
 	const plain, other = "queue create NAME --partitions 2", "NAME-a --group NAME"
 	changes := func(state string, warnings ...string) interfaceOutcome {
 		return interfaceOutcome{state: state, warnings: warnings}
@@ -190,6 +193,7 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 }
 
 func TestQueueConfig(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails --partitions 1")
 	s.Text.Reset()
@@ -221,6 +225,7 @@ func TestQueueConfig(t *testing.T) {
 
 func TestChangingAQueueOnAnotherTeamsTopic(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const queue = " billing.events --group shipping.events"
 	s := newSite(t, "billing", "shipping")
 	for _, step := range [][3]string{

@@ -99,6 +99,7 @@ func (s queueSession) wantStart(group string, partitions int, start int64) {
 }
 
 func TestQueueCreate(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails --dry-run", "topic list", "queue create mails")
 	s.wantStart("mails", 6, 0)
@@ -119,6 +120,7 @@ func TestQueueCreate(t *testing.T) {
 // TestQueueCreateKeepsOffsets turns a topic with deleted records into a queue, and repeats the
 // command after the group has moved on.
 func TestQueueCreateKeepsOffsets(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t, "--errors-deadletterqueue-topic-name-prefix=failed-")
 	s.expect("topic create jobs")
 	s.produce("jobs", 5)
@@ -140,6 +142,7 @@ func TestQueueCreateKeepsOffsets(t *testing.T) {
 
 // TestQueueCreateCompletesAnInterruptedRun starts from the state after each of the command's steps.
 func TestQueueCreateCompletesAnInterruptedRun(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	steps := []string{
 		"topic create dlq.Q --config errors.deadletterqueue.group.enable=true --config retention.ms=2592000000 " +
@@ -167,6 +170,7 @@ func TestQueueCreateCompletesAnInterruptedRun(t *testing.T) {
 }
 
 func TestRefusedQueueChangesNothing(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t, "--max-partitions=200")
 	s.expect("topic create table --config cleanup.policy=compact", "group reset readers --topic table --to-earliest")
 	s.expect(

@@ -52,6 +52,7 @@ func TestReference(t *testing.T) {
 }
 
 func TestManualNamesOnlyExportedMetrics(t *testing.T) {
+	t.Parallel()
 	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages under docs/: %v", err)

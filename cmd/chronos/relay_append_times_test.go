@@ -10,6 +10,7 @@ import (
 
 func TestRelayThatMayNotSetAppendTimesCopiesNothing(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for _, denied := range []string{"alter-configs", "alter-configs,describe-configs"} {
 		t.Run(denied, func(t *testing.T) {
 			kafka, chronos := newSite(t, "billing"), newQueueSessionIn(t, t.TempDir())

@@ -119,6 +119,7 @@ func (s *replaySession) take() string {
 }
 
 func TestAResetReplaysOnlyTheEndedJobsThatWereCompleted(t *testing.T) {
+	t.Parallel()
 	for _, history := range []string{"604800000", "0"} {
 		s := newReplaySession(t)
 		s.expect("queue create mails --partitions 1", "queue create mails --group other",
@@ -143,6 +144,7 @@ func TestAResetReplaysOnlyTheEndedJobsThatWereCompleted(t *testing.T) {
 }
 
 func TestAResetLeavesOutAJobThatWasEndedAfterTheQueueHadPassedIt(t *testing.T) {
+	t.Parallel()
 	s := newReplaySession(t)
 	s.expect("queue create mails --partitions 1")
 	s.put("cancelled", "kept")
@@ -157,6 +159,7 @@ func TestAResetLeavesOutAJobThatWasEndedAfterTheQueueHadPassedIt(t *testing.T) {
 }
 
 func TestAFirstQueueLeavesOutEndedJobs(t *testing.T) {
+	t.Parallel()
 	for _, crashes := range []bool{false, true} {
 		s := newReplaySession(t)
 		s.expect("topic create mails --partitions 3")
@@ -188,6 +191,7 @@ func TestAFirstQueueLeavesOutEndedJobs(t *testing.T) {
 }
 
 func TestALaterQueueLeavesOutEndedJobs(t *testing.T) {
+	t.Parallel()
 	s := newReplaySession(t)
 	s.expect("queue create mails --partitions 1 --attempts 1")
 	s.put("dead")
@@ -200,6 +204,7 @@ func TestALaterQueueLeavesOutEndedJobs(t *testing.T) {
 }
 
 func TestAReplacementSparesOnlyARunningJob(t *testing.T) {
+	t.Parallel()
 	const fail = "POST /v1/shares/mails/fail "
 	s := newReplaySession(t)
 	s.expect("queue create mails --partitions 1 --attempts 2 --backoff 1h", "queue create mails --group other")
@@ -241,6 +246,7 @@ func (c overtakenCluster) Request(ctx context.Context, r kmsg.Request) (kmsg.Res
 }
 
 func TestTheSlowerOfTwoCreationsResetsNothing(t *testing.T) {
+	t.Parallel()
 	s := newReplaySession(t)
 	s.expect("topic create mails --partitions 1")
 	c := queue.New(pflag.NewFlagSet("", pflag.ContinueOnError))
@@ -273,6 +279,7 @@ func (s *replaySession) heartbeat(group string, epoch int32) {
 }
 
 func TestAGroupObeysEveryCancellationAroundItsFirstJoin(t *testing.T) {
+	t.Parallel()
 	for _, hasOtherQueue := range []bool{false, true} { // That one makes the partition store all cutoffs.
 		s := newReplaySession(t)
 		if hasOtherQueue {
@@ -294,6 +301,7 @@ func TestAGroupObeysEveryCancellationAroundItsFirstJoin(t *testing.T) {
 }
 
 func TestAGroupObeysEveryCancellationInATopicThatIsNewerThanItsJoin(t *testing.T) {
+	t.Parallel()
 	s := newReplaySession(t)
 	s.heartbeat("mails", share.JoinEpoch)
 	s.expect("queue create mails --partitions 1")
@@ -307,6 +315,7 @@ func TestAGroupObeysEveryCancellationInATopicThatIsNewerThanItsJoin(t *testing.T
 }
 
 func TestARejoinRevivesNoJobOfATopicThatIsNewerThanTheFirstJoin(t *testing.T) {
+	t.Parallel()
 	s := newReplaySession(t)
 	s.heartbeat("mails", share.JoinEpoch)
 	s.expect("queue create mails --partitions 1")
@@ -320,6 +329,7 @@ func TestARejoinRevivesNoJobOfATopicThatIsNewerThanTheFirstJoin(t *testing.T) {
 }
 
 func TestAUniqueQueueKeepsTheSuccessorOfACancelledJob(t *testing.T) {
+	t.Parallel()
 	s := newReplaySession(t)
 	s.expect("topic create mails --partitions 1")
 	s.send("first", "duplicate")
@@ -339,6 +349,7 @@ func TestAUniqueQueueKeepsTheSuccessorOfACancelledJob(t *testing.T) {
 }
 
 func TestADeadJobKeepsItsBaseline(t *testing.T) {
+	t.Parallel()
 	s := newReplaySession(t)
 	s.expect("queue create mails --partitions 1 --attempts 1")
 	s.put("revived", "cancelled")
@@ -355,6 +366,7 @@ func TestADeadJobKeepsItsBaseline(t *testing.T) {
 
 // The letter of the job "old" is written as below feature level 5, without a pin.
 func TestACancellationReachesADeadJobWithoutAPin(t *testing.T) {
+	t.Parallel()
 	for _, waits := range []bool{false, true} {
 		s := newReplaySession(t)
 		s.expect("queue create mails --partitions 1 --attempts 1")

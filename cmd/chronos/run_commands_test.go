@@ -83,6 +83,7 @@ func newWorkflowSession(t *testing.T) queueSession {
 }
 
 func TestRunRequests(t *testing.T) {
+	t.Parallel()
 	s := newWorkflowSession(t)
 	s.expect("run list billing",
 		`run start billing dunning --id a --data {"cents":900}`, "run start billing dunning --id a",
@@ -105,6 +106,7 @@ func TestRunRequests(t *testing.T) {
 }
 
 func TestRunCalls(t *testing.T) {
+	t.Parallel()
 	s := newWorkflowSession(t)
 	s.expect("run start billing dunning --id a", `run signal billing a paid --data {"cents":900}`,
 		`run signal billing a note --data "\u009b31m"`)
@@ -132,6 +134,7 @@ func TestRunCalls(t *testing.T) {
 }
 
 func TestRetryOfStalledRuns(t *testing.T) {
+	t.Parallel()
 	s := newWorkflowSession(t)
 	for _, id := range []string{"a", "b", "c"} {
 		s.expect("run start billing flow-" + id + " --id " + id)
@@ -144,6 +147,7 @@ func TestRetryOfStalledRuns(t *testing.T) {
 }
 
 func TestRunListFollowsPages(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create billing --workflows --partitions 2")
 	starts := strings.Repeat(`,{"op":"start","workflow":"w","delay":"1h"}`, 800)[1:]
@@ -164,6 +168,7 @@ func TestRunListFollowsPages(t *testing.T) {
 }
 
 func TestRunResultWaits(t *testing.T) {
+	t.Parallel()
 	s := newWorkflowSession(t)
 	impatient := command(t, "run", "result", "billing", "a", "--timeout", "50ms", "--bootstrap", s.Addr)
 	if code, _, notices := run(t, impatient); code != exitFailed ||
@@ -191,6 +196,7 @@ func TestRunResultWaits(t *testing.T) {
 }
 
 func TestWorkflowQueueCommands(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create billing --workflows --partitions 1 --dry-run",
 		"queue create billing --workflows --partitions 1 --retention 30d", "queue create billing --workflows",
@@ -203,6 +209,7 @@ func TestWorkflowQueueCommands(t *testing.T) {
 }
 
 func TestDumpShowsFacts(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := newQueueSessionIn(t, dir)
 	s.expect("queue create billing --workflows --partitions 1")

@@ -24,6 +24,7 @@ var changingDue = regexp.MustCompile(`(due  )[^,]+|("in_ms":-)\d+`)
 // TestSchedulePut sends records to a real server. The golden file has the records as a consumer
 // sees them, and the server's error messages for the rejected ones.
 func TestSchedulePut(t *testing.T) {
+	t.Parallel()
 	r := startForTeam(t, "--num-partitions", "3")
 	s := commandtest.New(t)
 	s.Clock = clock.Real() // The server compares record timestamps with its own, real clock.
@@ -86,6 +87,7 @@ func TestSchedulePut(t *testing.T) {
 }
 
 func TestSchedulePutPrintsOneLineOnStandardOutput(t *testing.T) {
+	t.Parallel()
 	addr := startForTeam(t).kafka
 	code, stdout, stderr := run(t, command(t, "schedule", "put", "-t", "orders", "--value", "x",
 		"--every", "1h", "--id", "report", "--bootstrap", addr))
@@ -96,6 +98,7 @@ func TestSchedulePutPrintsOneLineOnStandardOutput(t *testing.T) {
 }
 
 func TestAScheduleThatWouldBeIgnoredIsNotSent(t *testing.T) {
+	t.Parallel()
 	chronos := startForTeam(t).kafka
 	expect(t, nil, "topic create plain --config chronos.schedule.enable=false --bootstrap "+chronos, 0, "created")
 	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "plain"))

@@ -12,6 +12,7 @@ import (
 )
 
 func TestServeHelpGroupsEveryFlag(t *testing.T) {
+	t.Parallel()
 	_, help, _ := run(t, command(t, "serve", "--help"))
 	if _, rest, found := strings.Cut(help, usage.OtherFlags); found {
 		t.Errorf("give these flags a row in package config%s", rest)
@@ -30,6 +31,7 @@ func TestServeHelpGroupsEveryFlag(t *testing.T) {
 }
 
 func TestUnrelatedNamesGetNoSuggestion(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]string{
 		"migrate":                  `unknown command "migrate"; see chronos --help`,
 		"--version":                "unknown flag --version; remove it, or see --help",
@@ -47,6 +49,7 @@ func TestUnrelatedNamesGetNoSuggestion(t *testing.T) {
 }
 
 func TestHelpHasNoGoTypesOrDoubledDefaults(t *testing.T) {
+	t.Parallel()
 	bad := regexp.MustCompile(`.*(--\S+ (u?int\d+|\w+(Slice|Array))\b|\(default \[\]|\(default.*\(default).*`)
 	var check func(*cobra.Command)
 	check = func(cmd *cobra.Command) {
@@ -68,6 +71,7 @@ func TestHelpHasNoGoTypesOrDoubledDefaults(t *testing.T) {
 }
 
 func TestRootHelpGroupsTheCommands(t *testing.T) {
+	t.Parallel()
 	_, help, _ := run(t, command(t, "--help"))
 	for _, want := range []string{
 		`\[command\]\n\nBasics:\n  serve .*\n  produce .*\n  consume .*\n  schedule .*\n\n`,
@@ -80,6 +84,7 @@ func TestRootHelpGroupsTheCommands(t *testing.T) {
 }
 
 func TestHelpShowsSwitchesWithoutValues(t *testing.T) {
+	t.Parallel()
 	eachCommand(newRoot(), func(cmd *cobra.Command) {
 		cmd.InitDefaultHelpFlag()
 		help := cmd.UsageString()

@@ -155,6 +155,7 @@ func startForTeam(t *testing.T, args ...string) *serverProcess {
 }
 
 func TestTheTeamIsRestricted(t *testing.T) {
+	t.Parallel()
 	s := newQueueSession(t)
 	s.expect("queue create mails", "!topic create Foreign", "!topic create dlq.Foreign", "!queue create a --group Foreign")
 	if got := s.call("GET /v1/clock"); !strings.Contains(got, "needs Describe on the cluster") {

@@ -15,6 +15,7 @@ import (
 
 // TestTopicCommand creates, describes, alters and deletes topics on a real server.
 func TestTopicCommand(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	run := func(line string) error { return s.Run(commands.NewTopic(s.Clock), strings.Fields(line)...) }
@@ -66,6 +67,7 @@ func TestTopicCommand(t *testing.T) {
 // TestRejectedAlterChangesNothing checks that alter leaves the configs unchanged if the partition
 // count is rejected.
 func TestRejectedAlterChangesNothing(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir())
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	run := func(line string) error { return s.Run(commands.NewTopic(s.Clock), strings.Fields(line)...) }

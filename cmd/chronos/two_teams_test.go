@@ -9,6 +9,7 @@ import (
 
 func TestAQueueOnAnotherTeamsTopic(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const queue = " billing.events --group shipping.events"
 	s := newSite(t, "billing", "shipping")
 	for _, step := range [][3]string{
@@ -39,6 +40,7 @@ func TestAQueueOnAnotherTeamsTopic(t *testing.T) {
 
 func TestAnAutomaticDeadLetterTopicLeaksNoJob(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s := newSite(t, "billing", "shipping")
 	s.expect("billing", "topic create billing.events --partitions 1", "")
 	s.expect("billing", "produce billing.events", "")
@@ -65,6 +67,7 @@ func TestAnAutomaticDeadLetterTopicLeaksNoJob(t *testing.T) {
 // Each change runs with only the permissions that the manual names for it.
 func TestAPreviewNeedsNoMorePermissionsThanItsChange(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	s := newSite(t, "clerk")
 	s.expect("admin", "queue create mails --partitions 1", "")
 	s.expect("admin", "topic create plain", "")

@@ -17,6 +17,7 @@ var times = regexp.MustCompile(`20\d\d-[0-9T:.-]+Z|"(started|active)_ms":\d+`)
 
 // TestTxnCommand describes and aborts an open transaction, and checks that its producer is fenced.
 func TestTxnCommand(t *testing.T) {
+	t.Parallel()
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.kafka), kgo.TransactionalID("billing-1"),
 		kgo.AllowAutoTopicCreation(), kgo.RecordPartitioner(kgo.ManualPartitioner()))

@@ -11,6 +11,7 @@ import (
 )
 
 func TestNoFlagDropsAValue(t *testing.T) {
+	t.Parallel()
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		path := strings.Fields(cmd.CommandPath())[1:]
@@ -37,6 +38,7 @@ func TestNoFlagDropsAValue(t *testing.T) {
 }
 
 func TestInputThatWouldNotBeObeyedIsAUsageError(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]string{
 		"schedule cancel -t a --id a --id b":                             `--id is given as "a" and as "b"`,
 		"schedule cancel -t a --topic b --id a":                          `--topic is given as "a" and as "b"`,
@@ -66,6 +68,7 @@ func TestInputThatWouldNotBeObeyedIsAUsageError(t *testing.T) {
 }
 
 func TestMisspelledNamesAreRefused(t *testing.T) {
+	t.Parallel()
 	at := " --bootstrap " + start(t, t.TempDir()).kafka
 	expect(t, nil, "schedule put -t a --id b --in 1h --value x"+at, 0, "accepted")
 	expect(t, nil, "schedule get -t a --id b --raw -o json"+at, exitUsage, "--raw and -o json")

@@ -8,6 +8,7 @@ import (
 )
 
 func TestVersionNamesTheCommitWhereKnown(t *testing.T) {
+	t.Parallel()
 	const commit = ", commit 0123456789ab of 2026-12-24T18:00:00Z"
 	clone := func(modified string) []debug.BuildSetting {
 		return []debug.BuildSetting{
@@ -36,6 +37,7 @@ func TestVersionNamesTheCommitWhereKnown(t *testing.T) {
 }
 
 func TestPackagesHaveTheVersion(t *testing.T) {
+	t.Parallel()
 	for file, lines := range map[string][]string{
 		"helm/chronosdb/Chart.yaml":     {"version: " + version, `appVersion: "` + version + `"`},
 		"clients/python/pyproject.toml": {`version = "` + version + `"`},
