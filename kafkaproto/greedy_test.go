@@ -210,7 +210,7 @@ func dialSmallBuffer(t *testing.T, addr net.Addr) net.Conn {
 // Responses grow as the client reads them, and the kernel accepts a large one in bursts of
 // megabytes, seconds apart. Under memory pressure, a client that reads at four times the minimum
 // rate must not be evicted for those pauses. A client that stops reading must be.
-func TestSteadyReader(t *testing.T) {
+func TestMeasuredSteadyReader(t *testing.T) {
 	seeds.Long(t)
 	h := newHarness(t, Options{})
 	defer func() { _ = h.server.Close() }()

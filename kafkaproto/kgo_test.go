@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 )
@@ -65,7 +66,7 @@ func startServer(t *testing.T) string {
 	// Serve returns when the cleanup below drains the server and waits for it.
 	go func() { served <- s.Serve() }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 		defer cancel()
 		for _, err := range []error{s.Drain(ctx), <-served, x.Close(), c.Close(), m.Close()} {
 			if err != nil {
@@ -90,7 +91,7 @@ func client(t *testing.T, seed string, opts ...kgo.Opt) *kgo.Client {
 // TestWithFranz is an end-to-end test with franz-go. It produces idempotent batches in every codec
 // and one delayed record, and a consumer group reads them in order.
 func TestWithFranz(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	seed := startServer(t)
 	const perCodec = 500

@@ -17,6 +17,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // tappedConn lies under a client's TLS. It records what it reads, and can hold back what it writes.
@@ -207,7 +208,7 @@ func TestTLSOnSockets(t *testing.T) {
 		p.expect(1)
 		p.expect(2)
 		<-time.After(releaseBufferAfter + 100*time.Millisecond)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 		for range readAheadBuffersMax { // The idle connection holds no buffer, and can do without one.
 			noError(t, s.server.readAheadSlots.acquire(ctx))
 		}

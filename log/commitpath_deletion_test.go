@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -44,7 +45,7 @@ func TestSlowDeletionDoesNotBlockCommits(t *testing.T) {
 	m.Dirty()
 	select {
 	case <-acked:
-	case <-time.After(2 * time.Second):
+	case <-time.After(testenv.Patience):
 		t.Error("the other log is not acknowledged while a file of the first one is being deleted")
 	}
 	close(release)

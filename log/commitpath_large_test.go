@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
@@ -53,7 +54,7 @@ func TestLargeBatchesThroughASmallJournal(t *testing.T) {
 	}()
 	select {
 	case <-over:
-	case <-time.After(time.Minute):
+	case <-time.After(testenv.Patience):
 		t.Fatalf("the producers are stuck: %+v, %+v", b.Stats(), j.Stats())
 	}
 	var want [][]byte

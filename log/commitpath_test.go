@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -180,7 +181,7 @@ func TestLargeReservationTriggersWriteBack(t *testing.T) {
 	m.Dirty()
 	<-acked
 	before := b.Stats()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	if done, err := b.Reserve(ctx, 60<<10); err != nil {
 		t.Errorf("reserve 60 KiB of 64 KiB on an idle node: %v; before %+v, now %+v", err, before, b.Stats())

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -295,9 +296,9 @@ func mustAppendBytes(t *testing.T, l *Log, n int) {
 // waitUntil polls done until it returns true.
 func waitUntil(t *testing.T, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); !done(); {
+	for end := time.Now().Add(testenv.Patience); !done(); {
 		if time.Now().After(end) {
-			t.Fatal("timeout: the condition was not met within 10 s")
+			t.Fatal("timeout: the condition was not met")
 		}
 		runtime.Gosched()
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -185,7 +186,7 @@ func TestConcurrentWriteBacksDoNotDeadlock(t *testing.T) {
 	}()
 	select {
 	case <-over:
-	case <-time.After(time.Minute):
+	case <-time.After(testenv.Patience):
 		t.Fatal("the write-backs are deadlocked")
 	}
 }

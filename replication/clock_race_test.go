@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -94,7 +95,7 @@ func TestDelaysWhileTheClockIsSet(t *testing.T) {
 	}
 	await := func(records int) {
 		t.Helper()
-		for began := time.Now(); len(seen) < records && time.Since(began) < time.Minute; {
+		for began := time.Now(); len(seen) < records && time.Since(began) < testenv.Patience; {
 			runtime.Gosched()
 			check()
 		}
@@ -248,7 +249,7 @@ func TestAStalledPartitionHoldsBackOnlyItsOwnDeliveries(t *testing.T) {
 	await := func(what string, cond func() bool) {
 		t.Helper()
 		for began := time.Now(); !cond(); runtime.Gosched() {
-			if time.Since(began) > 20*time.Second {
+			if time.Since(began) > testenv.Patience {
 				t.Fatalf("timed out waiting until %s", what)
 			}
 		}

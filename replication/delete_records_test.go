@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -201,7 +202,7 @@ func TestDeleteRecordsInPeriodicMode(t *testing.T) {
 	if _, err := p.Append(context.Background(), b, partition.AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(testenv.Patience)
 	for p.HighWatermark() < 2 && time.Now().Before(deadline) {
 		w := progress.NewWatcher()
 		p.Watch(w, 1)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -38,7 +39,7 @@ func TestADeliveryNeedsNoReservation(t *testing.T) {
 	select {
 	case err := <-appended:
 		t.Logf("appended: %v", err)
-	case <-time.After(3 * time.Second):
+	case <-time.After(testenv.Patience):
 		t.Errorf("the producer waits at the gate, the delivery for memory: %+v", small.Stats())
 		cancel()
 		<-appended

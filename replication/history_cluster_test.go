@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -15,7 +16,7 @@ import (
 
 func TestHistoryNamesThePartitionsOfADeadBroker(t *testing.T) {
 	seeds.Long(t)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)
 	topic, err := all[0].m.CreateTopic(replication.TopicSpec{Name: "t", Partitions: 1, ReplicationFactor: 1}, false)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -263,7 +264,7 @@ func TestHousekeeperTimers(t *testing.T) {
 	n, disk := startCountingUpkeep(t, 1)
 	n.put(rec{value: "a"})
 	n.keeper.Start()
-	for deadline := time.Now().Add(time.Minute); disk.checkpoints.Load() == 0; runtime.Gosched() {
+	for deadline := time.Now().Add(testenv.Patience); disk.checkpoints.Load() == 0; runtime.Gosched() {
 		n.clock.Advance(time.Second)
 		if time.Now().After(deadline) {
 			t.Fatal("the tail got no checkpoint")

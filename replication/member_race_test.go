@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -171,7 +172,7 @@ func (c *runningTrio) disturb() {
 // changes and retries.
 func TestRunningMembers(t *testing.T) {
 	seeds.Long(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	c := &runningTrio{t: t, ctx: ctx, acked: make(chan struct{}, 1)}
 	for i := range c.disks {

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -145,7 +146,7 @@ func awaitView(ctx context.Context, t *testing.T, b *peerBroker, cond func() boo
 // done.
 func TestCommandOutcomeUnknownAfterFailover(t *testing.T) {
 	seeds.Long(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)
 	first := all.schedule(ctx, t, "t")

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -329,7 +330,7 @@ func TestOperatorCommandsDuringDeliveries(t *testing.T) {
 		due := clock.ToMs(time.Now()) + 50 + timer.UnixMs(i)
 		n.send(p, "k", strconv.Itoa(i), batch.HeaderScheduleTs, strconv.FormatInt(int64(due), 10))
 	}
-	ctx, stop := context.WithTimeout(context.Background(), time.Minute)
+	ctx, stop := context.WithTimeout(context.Background(), testenv.Patience)
 	defer stop()
 	gone := n.cancelAll(ctx, records)
 	for _, pause := range []bool{true, false} {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -74,7 +75,7 @@ func (all *threeBrokers) fillModel(ctx context.Context, t *testing.T) replicatio
 // TestPendingQueriesSpanTheCluster checks the model through every broker. It then isolates one.
 func TestPendingQueriesSpanTheCluster(t *testing.T) {
 	seeds.Long(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)
 	m := all.fillModel(ctx, t)

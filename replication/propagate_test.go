@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -46,7 +47,7 @@ func startWithPropagator(t *testing.T, disk vfs.FS, mode log.Mode) *node {
 // awaitAck waits for ack and expects success.
 func (n *node) awaitAck(ack *progress.Ack) {
 	n.t.Helper()
-	ctx, stop := context.WithTimeout(n.t.Context(), 20*time.Second)
+	ctx, stop := context.WithTimeout(n.t.Context(), testenv.Patience)
 	defer stop()
 	select {
 	case <-ack.Done():

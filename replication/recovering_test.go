@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -262,7 +263,7 @@ func TestDueNowKeepsItsPlaceWhileRecovering(t *testing.T) {
 func TestGateHoldsNoBufferWhileRecovering(t *testing.T) {
 	n := startNode(t)
 	n.crashWithBacklog(func() { n.appendAcked(n.batch(5, 0, rec{"later", new(60_000)})) })
-	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, stop := context.WithTimeout(t.Context(), testenv.Patience)
 	defer stop()
 	p, b, appended := n.part(), n.batch(5, 1, rec{value: "plain"}), make(chan error, 1)
 	go func() {

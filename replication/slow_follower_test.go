@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -104,7 +105,7 @@ func TestACancellationMakesRoomDuringARest(t *testing.T) {
 // One follower cannot write the files of its index, which stands still once its memtables are full.
 func TestRunningFollowerWithAStuckIndex(t *testing.T) {
 	seeds.Long(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	var disks []*vfs.Faulty
 	c := &runningTrio{t: t, ctx: ctx, adjust: func(o *Options) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -59,7 +60,7 @@ func (s stepping) Done() <-chan struct{} { s.step(); return s.Context.Done() }
 func (n *node) appendStepping(
 	b batch.Batch, o partition.AppendOptions, goOn func() bool,
 ) (*progress.Ack, error) {
-	ctx, cancel := context.WithTimeout(n.t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(n.t.Context(), testenv.Patience)
 	defer cancel()
 	return n.part().Append(stepping{ctx, func() {
 		if ctx.Err() != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -20,7 +21,7 @@ import (
 // block too.
 func TestControllerWithHungDisk(t *testing.T) {
 	seeds.Long(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)
 	spec := replication.TopicSpec{

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -50,7 +51,7 @@ func TestTransactionsDuringCleaning(t *testing.T) {
 	producers.Wait()
 	// The log also contains the plain record of each aborted transaction.
 	want := 4 * rounds / 2 * 3
-	for from := time.Now(); len(n.values()) < want+4*rounds/2 && time.Since(from) < time.Minute; {
+	for from := time.Now(); len(n.values()) < want+4*rounds/2 && time.Since(from) < testenv.Patience; {
 		runtime.Gosched()
 	}
 	got := n.committed()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -96,7 +97,7 @@ func TestWatcherMissesNothing(t *testing.T) {
 func waitFor(t *testing.T, p *partition.Partition, until batch.Offset, bytes int) bool {
 	w := progress.NewWatcher()
 	defer p.Unwatch(w)
-	late := time.NewTimer(20 * time.Second)
+	late := time.NewTimer(testenv.Patience)
 	defer late.Stop()
 	for {
 		hw := p.HighWatermark()

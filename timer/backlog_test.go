@@ -113,7 +113,7 @@ func TestUpdateIndexDoesNotWaitForAStepBeyondItsDeadline(t *testing.T) {
 		if !errors.Is(err, ErrIndexBehind) {
 			t.Errorf("got %v, want ErrIndexBehind", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(testenv.Patience):
 		t.Error("UpdateIndex still waits for the step")
 	}
 	lockorder.Detached(w.s.step.Unlock)

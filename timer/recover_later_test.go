@@ -7,9 +7,9 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -188,7 +188,7 @@ func TestUnfinishedRecoveryWakesWaiters(t *testing.T) {
 			s, err := Open(o)
 			w.must(err)
 			w.s = s
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 			defer cancel()
 			waiting, woken := make(chan struct{}), make(chan error, 1)
 			go func() { woken <- s.AwaitRecovery(watchedContext{ctx, sync.OnceFunc(func() { close(waiting) })}) }()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -166,7 +167,7 @@ func TestTheLoopEndsItsRest(t *testing.T) {
 	w.clock.Advance(restTime)
 	select {
 	case <-woken:
-	case <-time.After(10 * time.Second):
+	case <-time.After(testenv.Patience):
 		t.Fatal("the loop sleeps beyond its rest")
 	}
 	w.stageTimeout(60_000)

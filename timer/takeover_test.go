@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -81,7 +82,7 @@ func TestALongCatchUpHoldsUpNoElectionAndNoCheckpoint(t *testing.T) {
 	var err error
 	select {
 	case err = <-done:
-	case <-time.After(10 * time.Second):
+	case <-time.After(testenv.Patience):
 		err = errors.New("the Raft group waits for the step")
 	}
 	w.s.step.Unlock()

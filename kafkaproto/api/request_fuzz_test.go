@@ -19,6 +19,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -34,8 +35,6 @@ const (
 	// framesPerNode is how many frames a node handles before it is replaced. This bounds its
 	// accumulated state and keeps state-dependent failures reproducible.
 	framesPerNode = 1000
-	// responseTimeout limits each request. No request waits for other clients or for data.
-	responseTimeout = 20 * time.Second
 
 	// The allocation and CPU budget of one frame: a base amount plus an amount per byte.
 	allocatedFree, allocatedPerByte = 64 << 20, 2048
@@ -89,7 +88,7 @@ func seal(frame []byte) {
 
 // checkFrame sends a frame and checks the result and its cost.
 func (n *node) checkFrame(frame []byte) {
-	ctx, cancel := context.WithTimeout(n.t.Context(), responseTimeout)
+	ctx, cancel := context.WithTimeout(n.t.Context(), testenv.Patience)
 	defer cancel()
 	n.waiter.Ctx = ctx
 	size, key, version := len(frame), int16(binary.BigEndian.Uint16(frame)), int16(binary.BigEndian.Uint16(frame[2:]))

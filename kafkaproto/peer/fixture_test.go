@@ -13,10 +13,9 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
-
-const testTimeout = 10 * time.Second
 
 // node is a started Network whose events arrive on channels.
 type node struct {
@@ -72,7 +71,7 @@ func next[T any](t testing.TB, c <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-c:
-	case <-time.After(testTimeout):
+	case <-time.After(testenv.Patience):
 		t.Fatal("timed out waiting for an event")
 	}
 	return v
@@ -108,7 +107,7 @@ func (n *node) awaitLog(t testing.TB, words ...string) {
 		}
 		select {
 		case <-n.logged:
-		case <-time.After(testTimeout):
+		case <-time.After(testenv.Patience):
 			t.Fatalf("no line with %q in:\n%s", words, all)
 		}
 	}
@@ -119,7 +118,7 @@ func connect(t testing.TB, addr, text string) net.Conn {
 	c, err := net.Dial("tcp", addr)
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	check(t, c.SetDeadline(time.Now().Add(testTimeout)))
+	check(t, c.SetDeadline(time.Now().Add(testenv.Patience)))
 	_, err = io.WriteString(c, text)
 	check(t, err)
 	return c
@@ -136,11 +135,11 @@ func awaitHangUp(t testing.TB, c net.Conn) {
 
 func acceptOne(t testing.TB, l net.Listener) net.Conn {
 	t.Helper()
-	check(t, l.(*net.TCPListener).SetDeadline(time.Now().Add(testTimeout)))
+	check(t, l.(*net.TCPListener).SetDeadline(time.Now().Add(testenv.Patience)))
 	c, err := l.Accept()
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	check(t, c.SetDeadline(time.Now().Add(testTimeout)))
+	check(t, c.SetDeadline(time.Now().Add(testenv.Patience)))
 	return c
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -36,7 +37,7 @@ func (n fakeIdentity) Reached(_ string, introduction []byte) (bool, error) {
 // advanceUntil advances c until it receives a value from events.
 func advanceUntil[T any](t *testing.T, c *clock.Manual, events <-chan T) T {
 	t.Helper()
-	for began := time.Now(); time.Since(began) < testTimeout; runtime.Gosched() {
+	for began := time.Now(); time.Since(began) < testenv.Patience; runtime.Gosched() {
 		select {
 		case event := <-events:
 			return event

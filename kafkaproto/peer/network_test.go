@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestFramesArriveWholeAndInOrder(t *testing.T) {
@@ -126,7 +128,7 @@ func TestQueueEvictionAndExpiry(t *testing.T) {
 	}
 	for began := time.Now(); queues() != 1; runtime.Gosched() {
 		c.Advance(idleMax)
-		if time.Since(began) > testTimeout {
+		if time.Since(began) > testenv.Patience {
 			t.Fatalf("%d queues are left, want the connected one", queues())
 		}
 	}
@@ -210,7 +212,7 @@ func TestCloseSendsWhatIsQueuedAndLeaksNothing(t *testing.T) {
 		if !strings.Contains(stacks, "peer.(*") {
 			return
 		}
-		if time.Since(began) > testTimeout {
+		if time.Since(began) > testenv.Patience {
 			t.Fatal(stacks)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -265,7 +266,7 @@ func TestAWriteDoesNotWaitForAFlushThatFailed(t *testing.T) {
 		if !errors.Is(err, ErrFailed) {
 			t.Errorf("the write failed with %v", err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(testenv.Patience):
 		t.Fatalf("the write still waits; the index says: %v", ix.Err())
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -38,7 +39,7 @@ func TestOnlyAMassCancellationGetsCompactionsOfItsOwn(t *testing.T) {
 		}
 	}
 	await := func(what string, isDone func() bool) {
-		for end := time.Now().Add(time.Minute); !isDone(); runtime.Gosched() {
+		for end := time.Now().Add(testenv.Patience); !isDone(); runtime.Gosched() {
 			if time.Now().After(end) {
 				t.Fatalf("%s:\n%s", what, dbOf(ix).Metrics())
 			}

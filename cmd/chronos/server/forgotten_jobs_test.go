@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
@@ -28,7 +29,7 @@ type forgetfulServer struct {
 func startForgetful(t *testing.T) *forgetfulServer {
 	seeds.Long(t)
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	s := &forgetfulServer{coldServer: &coldServer{t: t, ctx: ctx}}
 	var o server.Options

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 )
@@ -211,7 +212,7 @@ func TestStateExpiresAtTheTimeOfItsFlag(t *testing.T) {
 		t.Fatalf("%d of 2 are left after 59 days", n)
 	}
 	manual.Advance(2 * day)
-	poll, timeout := time.NewTicker(time.Millisecond), time.After(30*time.Second)
+	poll, timeout := time.NewTicker(time.Millisecond), time.After(testenv.Patience)
 	defer poll.Stop()
 	for left("old") > 0 { // The tombstones are written in the background.
 		select {

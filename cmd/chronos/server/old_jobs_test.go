@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -15,7 +16,7 @@ import (
 func TestHealthNamesTheGroupWhoseOldJobExhaustsTheMemoryForIDs(t *testing.T) {
 	seeds.Long(t)
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	s := &coldServer{t: t, ctx: ctx}
 	s.Server, _ = start(t, server.Options{}.Simulated(nil, func(o *replication.Options) {

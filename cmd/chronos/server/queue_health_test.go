@@ -15,6 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -59,7 +60,7 @@ type watchedServer struct {
 
 func startWatched(t *testing.T, queues ...string) *watchedServer {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	s := &watchedServer{coldServer: &coldServer{t: t, ctx: ctx}, clock: skippingClock{clock.NewAdvanceable(clock.Real())}}
 	s.Server, s.kafka = start(t, server.Options{Clock: s.clock, FS: readCountingFS{vfs.OS(), &s.reads}})

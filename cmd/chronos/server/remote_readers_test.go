@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/replication/tier/tiertest"
 )
@@ -38,7 +39,7 @@ type coldServer struct {
 func startCold(t *testing.T, partitions int32) *coldServer {
 	seeds.Long(t)
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	s, c := &coldServer{t: t, ctx: ctx, partitions: partitions}, config.Default()
 	c.DataDir, c.JournalBytes, c.KafkaAddr, c.HTTPAddr = t.TempDir(), 16<<20, "127.0.0.1:0", "127.0.0.1:0"

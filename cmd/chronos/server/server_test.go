@@ -7,12 +7,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -47,7 +47,7 @@ func start(t *testing.T, o server.Options) (*server.Server, *kgo.Client) {
 }
 
 func TestTwoServersInOneProcessFailIndependently(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	produceAndFetch := func(client *kgo.Client, value string) {
 		t.Helper()

@@ -66,7 +66,7 @@ func newPipe(t *testing.T) (r, w *os.File) {
 	t.Helper()
 	r, w, err := os.Pipe()
 	if err == nil {
-		err = r.SetReadDeadline(time.Now().Add(time.Minute))
+		err = r.SetReadDeadline(time.Now().Add(testenv.Patience))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -32,8 +32,6 @@ import (
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
-const patience = 20 * time.Second
-
 func TestMain(m *testing.M) { testenv.Main(m) }
 
 // node is a server in this process. It implements topicrestore.API.
@@ -106,7 +104,7 @@ func (n *node) run(line string) string {
 	root.SetArgs(strings.Fields(line))
 	root.SetOut(out)
 	root.SetErr(out)
-	ctx, cancel := context.WithTimeout(n.Context(), patience) // An open transaction blocks a consumer.
+	ctx, cancel := context.WithTimeout(n.Context(), testenv.Patience) // An open transaction blocks a consumer.
 	defer cancel()
 	if err := errors.Join(root.ExecuteContext(ctx), ctx.Err()); err != nil {
 		n.Fatalf("chronos %s: %v\n%s", line, err, out)
@@ -127,7 +125,7 @@ func (n *node) await(line, want string) {
 
 func (n *node) eventually(try func() error) {
 	n.Helper()
-	poll, deadline := time.NewTicker(10*time.Millisecond), time.After(patience)
+	poll, deadline := time.NewTicker(10*time.Millisecond), time.After(testenv.Patience)
 	defer poll.Stop()
 	for err := try(); err != nil; err = try() {
 		select {
@@ -151,7 +149,7 @@ func (n *node) backUp() (*backup.Manifest, objectstore.Store) {
 // options restore the topic orders as copy.
 func (n *node) options() topicrestore.Options {
 	return topicrestore.Options{
-		Server: &topicrestore.Server{API: n, Clock: clock.Real(), Timeout: patience, OnWait: func(error) {}},
+		Server: &topicrestore.Server{API: n, Clock: clock.Real(), Timeout: testenv.Patience, OnWait: func(error) {}},
 		Topic:  "orders", As: "copy", OnProgress: func(backup.Progress) {},
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup/topicrestore"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
 )
@@ -207,7 +209,7 @@ func TestOpenTransactionIsEnded(t *testing.T) {
 			return nil
 		})
 		// A transaction that is still open would hold this message ID, and the client would retry forever.
-		impatient := n.client(kgo.DisableIdempotentWrite(), kgo.RecordDeliveryTimeout(patience))
+		impatient := n.client(kgo.DisableIdempotentWrite(), kgo.RecordDeliveryTimeout(20*time.Second))
 		n.must(impatient.ProduceSync(t.Context(), &kgo.Record{
 			Topic: c.name, Value: []byte("again"),
 			Headers: []kgo.RecordHeader{{Key: batch.HeaderMessageID, Value: []byte("m-1")}},
@@ -225,7 +227,7 @@ func TestQueueMovesToAnotherServer(t *testing.T) {
 	producer := n.client()
 	n.produce(producer, 0, "done")
 	worker := n.client(kgo.ShareGroup("orders"), kgo.ConsumeTopics("orders"))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	for _, job := range worker.PollFetches(ctx).Records() {
 		job.Ack(kgo.AckAccept)
