@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // dialAs connects under the software name of a client library.
@@ -76,7 +77,7 @@ func TestCancellationBehindARefusedBatch(t *testing.T) {
 	createNamedTopic(t, addr, topic, 1)
 	wantProduceCode(t, c, topic, harness.PlainBatch(now, harness.Record("plain")), 0)
 	wantProduceCode(t, c, topic, cancellation, kerr.NotEnoughReplicas.Code)
-	if _, err := c.Do(harness.ProduceRequest(topic, encode(t, reminder), time.Minute)); !errors.Is(err, io.EOF) {
+	if _, err := c.Do(harness.ProduceRequest(topic, encode(t, reminder), testenv.Patience)); !errors.Is(err, io.EOF) {
 		t.Fatalf("the next request ends with %v, want the end of the connection", err)
 	}
 	c = dialAs(t, addr, "confluent-kafka-python")

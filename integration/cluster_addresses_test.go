@@ -59,7 +59,7 @@ func TestAClientLeavesAFrozenCoordinatorWithItsLeaders(t *testing.T) {
 	c.Broker(frozen).Pause()
 	defer c.Broker(frozen).Resume()
 	if err := harness.Eventually(testenv.Patience, func() error {
-		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond) // It may ask the frozen broker.
+		short, cancel := context.WithTimeout(ctx, 2*time.Second) // It may ask the frozen broker.
 		defer cancel()
 		m, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).
 			RequestWith(short, client)

@@ -391,7 +391,7 @@ func (a *adminCluster) coordinators(t *testing.T) {
 func (a *adminCluster) elect(t *testing.T, kind int8) int16 {
 	t.Helper()
 	return requestAt[*kmsg.ElectLeadersResponse](t, a.Broker(1), &kmsg.ElectLeadersRequest{
-		Version: 2, ElectionType: kind, TimeoutMillis: 30000,
+		Version: 2, ElectionType: kind, TimeoutMillis: patienceMs,
 		Topics: []kmsg.ElectLeadersRequestTopic{{Topic: listedTopic, Partitions: []int32{0}}},
 	}).Topics[0].Partitions[0].ErrorCode
 }

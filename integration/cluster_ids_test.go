@@ -33,7 +33,7 @@ func TestPipelinedBatchesOutliveTheirConnection(t *testing.T) {
 		if err := errors.Join(appendErr, err); err != nil {
 			t.Fatal(err)
 		}
-		return &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 30_000, Topics: []kmsg.ProduceRequestTopic{{
+		return &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: patienceMs, Topics: []kmsg.ProduceRequestTopic{{
 			Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: raw}},
 		}}}
 	}

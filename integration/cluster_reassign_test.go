@@ -15,9 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-const reassignedTopic, reassignWaitMax = "reassigned", time.Minute
+const reassignedTopic = "reassigned"
 
 // reassignCluster has five brokers, and a topic whose only partition starts on brokers 1, 2 and 3.
 type reassignCluster struct{ adminCluster }
@@ -135,7 +136,7 @@ func (r *reassignCluster) queue(t *testing.T) {
 func (r *reassignCluster) replace(t *testing.T) {
 	r.alter(t, []int32{1, 2, 5}, nil)
 	r.alter(t, []int32{1, 2, 4}, nil)
-	err := harness.Eventually(reassignWaitMax, func() error {
+	err := harness.Eventually(testenv.Patience, func() error {
 		if state := r.state(t, 2); strings.HasPrefix(state, reassignedTopic) {
 			return fmt.Errorf("still moving: %s", state)
 		} else if state != "replicas [1 2 4]" {
@@ -152,7 +153,7 @@ func (r *reassignCluster) replace(t *testing.T) {
 func (r *reassignCluster) wantElection(t *testing.T, want error, message string) {
 	t.Helper()
 	got := requestAt[*kmsg.ElectLeadersResponse](t, r.Broker(2), &kmsg.ElectLeadersRequest{
-		Version: 2, TimeoutMillis: int32(reassignWaitMax.Milliseconds()),
+		Version: 2, TimeoutMillis: patienceMs,
 		Topics: []kmsg.ElectLeadersRequestTopic{{Topic: reassignedTopic, Partitions: []int32{0}}},
 	}).Topics[0].Partitions[0]
 	if want == nil && got.ErrorCode == kerr.ElectionNotNeeded.Code {
@@ -192,13 +193,13 @@ func (r *reassignCluster) awaitPartition(t *testing.T, within time.Duration, lea
 }
 
 func (r *reassignCluster) elect(t *testing.T) {
-	r.awaitPartition(t, reassignWaitMax, 1, 3)
+	r.awaitPartition(t, testenv.Patience, 1, 3)
 	r.alter(t, []int32{4, 1, 2}, nil)
 	r.wantElection(t, nil, "")
 	r.awaitPartition(t, 0, 4, 1)
 
 	(&clusterOperator{t: t, at: r.Broker(2)}).wantOutput("", "cluster drain 4")
-	r.awaitPartition(t, reassignWaitMax, 1, 3)
+	r.awaitPartition(t, testenv.Patience, 1, 3)
 	r.wantElection(t, kerr.PreferredLeaderNotAvailable, "chronos cluster drain 4 --undo")
 }
 
@@ -206,7 +207,7 @@ func (r *reassignCluster) unregister(t *testing.T) {
 	// The request is repeated, because broker 1 may not know yet that a broker is down or empty.
 	unregister := func(node int32, want error, message string) {
 		t.Helper()
-		err := harness.Eventually(reassignWaitMax, func() error {
+		err := harness.Eventually(testenv.Patience, func() error {
 			got := requestAt[*kmsg.UnregisterBrokerResponse](t, r.Broker(1), &kmsg.UnregisterBrokerRequest{BrokerID: node})
 			return checkResult(got.ErrorCode, got.ErrorMessage, want, message)
 		})

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
@@ -15,7 +16,13 @@ func TestClusterWaitAcrossRestarts(t *testing.T) {
 	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
 	d.wantOutput("3 partitions", "topic create orders --partitions 3")
 	c.Broker(2).Kill()
-	d.wantFailure("timed out after 4s: broker 2 is down", "cluster wait --timeout 4s")
+	await(t, "the command to name the broker", func() (string, bool) { // An election may outlast its timeout.
+		out, ok := d.run("cluster wait --timeout 4s")
+		if ok || !strings.Contains(out, "timed out after 4s") {
+			t.Fatalf("chronos cluster wait has succeeded, or has not timed out:\n%s", out)
+		}
+		return out, strings.Contains(out, "timed out after 4s: broker 2 is down")
+	})
 	startAndWait := func(node int32) {
 		c.Broker(node).Spawn()
 		d.wantOutput("3 of 3 brokers are up; all replicas are in sync", "cluster wait")

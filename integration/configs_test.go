@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"context"
 	"errors"
 	"path/filepath"
 	"strings"
@@ -124,13 +123,17 @@ func TestAppendsFollowConfigs(t *testing.T) {
 // watermark. A scheduled record must still be delivered.
 func TestRecordsAreDeleted(t *testing.T) {
 	harness.Parallel(t)
+	harness.Stretched(t, deleteRecords)
+}
+
+func deleteRecords(t *testing.T, stretch time.Duration) (tooLate error) {
 	server := harness.Start(t, harness.Options{})
 	topic := createTopic(t, server.Addr(), 1)
 	cl := newClient(t, server.Addr(), kgo.DefaultProduceTopic(topic))
 	admin := kadm.NewClient(cl)
 	produceSync(t, cl, numbered(20)...)
 	later := &kgo.Record{Value: []byte("later"), Headers: []kgo.RecordHeader{
-		{Key: "chronos-schedule-delay", Value: []byte("3s")},
+		{Key: "chronos-schedule-delay", Value: []byte((3 * stretch * time.Second).String())},
 	}}
 	if err := cl.ProduceSync(testContext(t), later).FirstErr(); err != nil {
 		t.Fatal(err)
@@ -163,15 +166,14 @@ func TestRecordsAreDeleted(t *testing.T) {
 	}
 	reader := newClient(t, server.Addr(), kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	ctx, cancel := context.WithTimeout(testContext(t), 30*time.Second)
-	defer cancel()
 	if low > 20 {
-		t.Skip("the machine was so slow that the scheduled record was deleted, too")
+		return errors.New("the scheduled record was delivered, and deleted too")
 	}
-	records := reader.PollRecords(ctx, 1).Records()
+	records := reader.PollRecords(testContext(t), 1).Records()
 	if len(records) != 1 || string(records[0].Value) != "later" || records[0].Offset != 20 {
 		t.Fatalf("consumers see %v", records)
 	}
+	return nil
 }
 
 // TestLogDirsAreDescribed checks the partition sizes and the path in a DescribeLogDirs response.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Parameters of TestKillDuringAdminOps.
@@ -26,7 +27,6 @@ const (
 	adminPartitions  = 3
 	adminConcurrency = 8
 	adminKills       = 4 // while records are cancelled, and as many while they are moved
-	adminTimeout     = 2 * time.Minute
 )
 
 // adminRecord is a pending record and the known outcome of cancelling it.
@@ -45,7 +45,7 @@ func TestKillDuringAdminOps(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), adminPartitions)

@@ -30,7 +30,6 @@ const (
 	// Each kill needs at least dueKillMin pending records, and as many deliveries since the previous
 	// kill.
 	dueKillMin = 500
-	dueLoopMax = 2 * time.Minute
 )
 
 // TestKillWhileDue kills the server five times while 20,000 records fall due. Each is delivered
@@ -38,7 +37,7 @@ const (
 func TestKillWhileDue(t *testing.T) {
 	testenv.Slow(t)
 	harness.Parallel(t)
-	stretched(t, killWhileDue)
+	harness.Stretched(t, killWhileDue)
 }
 
 func killWhileDue(t *testing.T, stretch time.Duration) (tooLate error) {
@@ -47,13 +46,13 @@ func killWhileDue(t *testing.T, stretch time.Duration) (tooLate error) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), duePartitions)
-	ctx, cancel := context.WithTimeout(context.Background(), dueLoopMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 
 	first := time.Now().Add(stretch * dueLead)
 	writer := dueWriter{addr: s.Addr(), topic: topic}
 	acked := writer.schedule(ctx, t, dueTimes(rng, first, stretch*dueWindow))
-	if err := acceptedBefore(first); err != nil {
+	if err := harness.AcceptedBefore(first); err != nil {
 		return err
 	}
 	reads, tooLate := readUnderKills(ctx, t, s, rng, topic)

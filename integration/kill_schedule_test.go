@@ -58,7 +58,7 @@ func startKillTest(t *testing.T) (context.Context, *rand.Rand, *harness.Server) 
 // same millisecond. Each record is delivered once, none early.
 func TestKillDuringBursts(t *testing.T) {
 	harness.Parallel(t)
-	stretched(t, killDuringBursts)
+	harness.Stretched(t, killDuringBursts)
 }
 
 func killDuringBursts(t *testing.T, stretch time.Duration) (tooLate error) {
@@ -71,7 +71,7 @@ func killDuringBursts(t *testing.T, stretch time.Duration) (tooLate error) {
 		dues = append(dues, slices.Repeat([]int64{due}, burstRecords)...)
 	}
 	acked := dueWriter{addr: s.Addr(), topic: topic}.schedule(ctx, t, dues)
-	if err := acceptedBefore(first); err != nil {
+	if err := harness.AcceptedBefore(first); err != nil {
 		return err
 	}
 	var kills [burstKills]int64 // time of each kill, in Unix ms

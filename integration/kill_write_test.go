@@ -7,13 +7,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/history"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Parameters of TestKillUnderWriters.
@@ -23,7 +23,6 @@ const (
 	// The number of acknowledgements between two kills is random, from writeAcksMin to writeAcksMax.
 	writeAcksMin = 1500
 	writeAcksMax = 4000
-	writeLoopMax = 3 * time.Minute
 )
 
 // writeStyle is how one producer's records fall into batches. The batches of a producer alternate
@@ -59,7 +58,7 @@ func TestKillUnderWriters(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), writePartitions)
-	ctx, cancel := context.WithTimeout(context.Background(), writeLoopMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 
 	var to writeLoad

@@ -34,8 +34,9 @@ func TestManyHotPartitions(t *testing.T) {
 		kgo.MaxBufferedRecords(partitions*each))
 	value := bytes.Repeat([]byte("v"), 1024)
 	var done, failed atomic.Int64
+	ctx := testContext(t)
 	for i := range partitions * each {
-		cl.Produce(testContext(t), &kgo.Record{Partition: int32(i % partitions), Value: value},
+		cl.Produce(ctx, &kgo.Record{Partition: int32(i % partitions), Value: value},
 			func(_ *kgo.Record, err error) {
 				if err != nil && failed.Add(1) == 1 {
 					t.Errorf("produce: %v", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/history"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -66,7 +67,7 @@ func TestKillUnderMessageIDs(t *testing.T) {
 	t.Logf("seed %d", seed)
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), idPartitions)
-	ctx, cancel := context.WithTimeout(context.Background(), writeLoopMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	var to writeLoad
 	var producers sync.WaitGroup

@@ -27,36 +27,44 @@ func TestMixedBatches(t *testing.T) {
 	for _, codec := range codecs {
 		t.Run(codec.name, func(t *testing.T) {
 			harness.Parallel(t)
-			addr := sharedAddr(t)
-			topic := createTopic(t, addr, 1)
-			c := dial(t, addr)
-			id, epoch := initProducer(t, c)
-			sentMs := time.Now().UnixMilli() - 1000
-			dueMs := time.Now().Add(ahead).UnixMilli()
-			at := func(ms int64) string { return strconv.FormatInt(dueMs+ms, 10) }
-			offset := mustProduceRaw(t, c, topic, encode(t, harness.Batch{
-				ProducerID: id, Epoch: epoch, Timestamp: sentMs, Codec: codec.code,
-				Records: []kmsg.Record{
-					harness.Record("plain 0", "mine", "kept"),
-					harness.Record("later 2", headerTs, at(20)),
-					harness.Record("past 1", headerTs, "1600000000000", "mine", "kept"),
-					harness.Record("later 1", headerTs, at(10), "mine", "kept"),
-					harness.Record("plain 2"),
-					harness.Record("later 3", headerTs, at(30)),
-					harness.Record(compressible),
-				},
-			}))
-			if offset != -1 {
-				t.Errorf("base offset %d of a staged batch, want -1", offset)
-			}
-			hw := highWatermark(t, c, topic)
-			if time.Now().UnixMilli() < dueMs && hw != 4 {
-				t.Errorf("the high watermark is %d after the response, want 4 for the plain and past-due records", hw)
-			}
-			all := storedRecords(t, addr, topic, 7)
-			checkMixed(t, all, sentMs)
+			harness.Stretched(t, func(t *testing.T, stretch time.Duration) error { return produceMixed(t, stretch, codec.code) })
 		})
 	}
+}
+
+func produceMixed(t *testing.T, stretch time.Duration, codec kgo.CompressionCodecType) (tooLate error) {
+	addr := sharedAddr(t)
+	topic := createTopic(t, addr, 1)
+	c := dial(t, addr)
+	id, epoch := initProducer(t, c)
+	sentMs := time.Now().UnixMilli() - 1000
+	dueMs := time.Now().Add(stretch * ahead).UnixMilli()
+	at := func(ms int64) string { return strconv.FormatInt(dueMs+ms, 10) }
+	offset := mustProduceRaw(t, c, topic, encode(t, harness.Batch{
+		ProducerID: id, Epoch: epoch, Timestamp: sentMs, Codec: codec,
+		Records: []kmsg.Record{
+			harness.Record("plain 0", "mine", "kept"),
+			harness.Record("later 2", headerTs, at(20)),
+			harness.Record("past 1", headerTs, "1600000000000", "mine", "kept"),
+			harness.Record("later 1", headerTs, at(10), "mine", "kept"),
+			harness.Record("plain 2"),
+			harness.Record("later 3", headerTs, at(30)),
+			harness.Record(compressible),
+		},
+	}))
+	if tooLate = harness.AcceptedBefore(time.UnixMilli(dueMs)); tooLate != nil {
+		return tooLate
+	}
+	if offset != -1 {
+		t.Errorf("base offset %d of a staged batch, want -1", offset)
+	}
+	hw := highWatermark(t, c, topic)
+	if time.Now().UnixMilli() < dueMs && hw != 4 {
+		t.Errorf("the high watermark is %d after the response, want 4 for the plain and past-due records", hw)
+	}
+	all := storedRecords(t, addr, topic, 7)
+	checkMixed(t, all, sentMs)
+	return nil
 }
 
 func checkMixed(t *testing.T, all []stored, sentMs int64) {
@@ -133,13 +141,18 @@ func TestRetryAfterDelivery(t *testing.T) {
 // logs.
 func TestForgedPositions(t *testing.T) {
 	harness.Parallel(t)
+	harness.Stretched(t, forgePositions)
+}
+
+func forgePositions(t *testing.T, stretch time.Duration) (tooLate error) {
 	const guesses = 20
+	delay := 3 * stretch * time.Second
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 1)
 	c := dial(t, s.Addr())
 	nowMs := time.Now().UnixMilli()
 	produced := mustProduceRaw(t, c, topic, encode(t, harness.PlainBatch(nowMs,
-		harness.Record("pending", headerDelay, "3s",
+		harness.Record("pending", headerDelay, delay.String(),
 			headerPosition, "9.9.9", headerScheduledFor, "1", headerCreatedAt, "2"),
 	)))
 	if produced != -1 {
@@ -151,7 +164,11 @@ func TestForgedPositions(t *testing.T) {
 		forged = append(forged, harness.Record("forged "+position,
 			headerPosition, position, headerScheduledFor, "1", headerCreatedAt, "2"))
 	}
-	if at := mustProduceRaw(t, c, topic, encode(t, harness.PlainBatch(nowMs, forged...))); at != 0 {
+	at := mustProduceRaw(t, c, topic, encode(t, harness.PlainBatch(nowMs, forged...)))
+	if tooLate = harness.AcceptedBefore(time.UnixMilli(nowMs).Add(delay)); tooLate != nil {
+		return tooLate
+	}
+	if at != 0 {
 		t.Fatalf("server-made headers alone stage nothing, yet the offset is %d, want 0", at)
 	}
 	s.Restart()
@@ -171,6 +188,7 @@ func TestForgedPositions(t *testing.T) {
 			t.Errorf("the delivered record has %s %q, want the server's own", name, got)
 		}
 	}
+	return nil
 }
 
 // TestMirror copies delivered records with their headers to a second topic, as mirroring tools do.

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -277,7 +276,6 @@ func TestMonitoringUsesExportedMetrics(t *testing.T) {
 		t.Fatalf("start a run: %v, %v", started, err)
 	}
 	_ = started.Body.Close()
-	d.patience = time.Minute // The runs are counted only every 10 seconds.
 	waits := map[string]*string{"chronos.schedule.input.routes": new("route")}
 	if _, err := kadm.NewClient(d.client).CreateTopic(testContext(t), 1, -1, waits, "relayed"); err != nil {
 		t.Fatal(err)

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"context"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -143,17 +142,13 @@ func awaitLog(t *testing.T, s *harness.Server, want string) {
 // returned.
 func await(t *testing.T, what string, cond func() (last string, ok bool)) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
-	defer cancel()
-	for {
-		last, ok := cond()
-		if ok {
-			return
+	err := harness.Eventually(testenv.Patience, func() error {
+		if last, ok := cond(); !ok {
+			return fmt.Errorf("it is %q", last)
 		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("waited %s for %s; it is %q", testenv.Patience, what, last)
-		case <-time.After(clientRetry):
-		}
+		return nil
+	})
+	if err != nil {
+		t.Fatalf("waited %s for %s; %v", testenv.Patience, what, err)
 	}
 }

@@ -18,12 +18,14 @@ const ahead = 2 * time.Second
 
 var positionForm = regexp.MustCompile(`^\d+\.\d+\.\d+$`)
 
-// scheduleForms lists the header formats for a due time or a delay.
-var scheduleForms = []struct {
+type scheduleForm struct {
 	name   string
 	header func(due time.Time) kgo.RecordHeader
 	delay  time.Duration // 0 if the header has an absolute due time
-}{
+}
+
+// scheduleForms lists the header formats for a due time or a delay.
+var scheduleForms = []scheduleForm{
 	{"ts in ms", tsHeader(func(due time.Time) []byte {
 		return strconv.AppendInt(nil, due.UnixMilli(), 10)
 	}), 0},
@@ -61,38 +63,45 @@ func TestKgoSchedules(t *testing.T) {
 	for _, form := range scheduleForms {
 		t.Run(form.name, func(t *testing.T) {
 			harness.Parallel(t)
-			addr := sharedAddr(t)
-			topic := createTopic(t, addr, 1)
-			cl := newClient(t, addr, kgo.DefaultProduceTopic(topic))
-			sent := &kgo.Record{
-				Key: []byte("key"), Value: []byte("value"),
-				Timestamp: time.UnixMilli(1_600_000_000_123),
-				Headers:   []kgo.RecordHeader{{Key: "mine", Value: []byte("kept")}},
-			}
-			before := time.Now()
-			dueMin := time.UnixMilli(before.Add(ahead).UnixMilli())
-			sent.Headers = append(sent.Headers, form.header(dueMin))
-			produceSync(t, cl, sent)
-			dueMax := dueMin
-			if form.delay != 0 {
-				dueMin = time.UnixMilli(before.Add(form.delay).UnixMilli())
-				dueMax = time.Now().Add(form.delay)
-			}
-			t.Logf("kgo reports offset %d for a scheduled record", sent.Offset)
-			if sent.Offset != -1 {
-				t.Errorf("kgo reports offset %d, want -1", sent.Offset)
-			}
-			if hw := highWatermark(t, dial(t, addr), topic); time.Now().Before(dueMin) && hw != 0 {
-				t.Errorf("the high watermark is %d before the record is due", hw)
-			}
-			got := consume(t, addr, topic, 1)[0]
-			checkDelivered(t, got, sent)
-			due := time.UnixMilli(headerMs(t, got.Record, headerScheduledFor))
-			if due.Before(dueMin) || due.After(dueMax) {
-				t.Errorf("due %v, want %v to %v", due, dueMin, dueMax)
-			}
+			harness.Stretched(t, form.check)
 		})
 	}
+}
+
+func (form scheduleForm) check(t *testing.T, stretch time.Duration) (tooLate error) {
+	addr := sharedAddr(t)
+	topic := createTopic(t, addr, 1)
+	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic))
+	sent := &kgo.Record{
+		Key: []byte("key"), Value: []byte("value"),
+		Timestamp: time.UnixMilli(1_600_000_000_123),
+		Headers:   []kgo.RecordHeader{{Key: "mine", Value: []byte("kept")}},
+	}
+	before := time.Now()
+	dueMin := time.UnixMilli(before.Add(stretch * ahead).UnixMilli())
+	sent.Headers = append(sent.Headers, form.header(dueMin))
+	produceSync(t, cl, sent)
+	dueMax := dueMin
+	if form.delay != 0 {
+		dueMin = time.UnixMilli(before.Add(form.delay).UnixMilli())
+		dueMax = time.Now().Add(form.delay)
+	} else if tooLate = harness.AcceptedBefore(dueMin); tooLate != nil {
+		return tooLate
+	}
+	t.Logf("kgo reports offset %d for a scheduled record", sent.Offset)
+	if sent.Offset != -1 {
+		t.Errorf("kgo reports offset %d, want -1", sent.Offset)
+	}
+	if hw := highWatermark(t, dial(t, addr), topic); time.Now().Before(dueMin) && hw != 0 {
+		t.Errorf("the high watermark is %d before the record is due", hw)
+	}
+	got := consume(t, addr, topic, 1)[0]
+	checkDelivered(t, got, sent)
+	due := time.UnixMilli(headerMs(t, got.Record, headerScheduledFor))
+	if due.Before(dueMin) || due.After(dueMax) {
+		t.Errorf("due %v, want %v to %v", due, dueMin, dueMax)
+	}
+	return nil
 }
 
 // checkDelivered checks the documented contents, headers and timing of a delivered record.
@@ -155,7 +164,7 @@ func TestPastIsDueNow(t *testing.T) {
 // consecutive offsets.
 func TestDueOrder(t *testing.T) {
 	harness.Parallel(t)
-	stretched(t, readInDueOrder)
+	harness.Stretched(t, readInDueOrder)
 }
 
 func readInDueOrder(t *testing.T, stretch time.Duration) (tooLate error) {
@@ -173,7 +182,7 @@ func readInDueOrder(t *testing.T, stretch time.Duration) (tooLate error) {
 		}
 	}
 	produceSync(t, cl, records...)
-	if err := acceptedBefore(time.UnixMilli(base)); err != nil {
+	if err := harness.AcceptedBefore(time.UnixMilli(base)); err != nil {
 		return err
 	}
 	positions := map[string]bool{}

@@ -55,7 +55,7 @@ func (w *workstation) write(name, text string) (path string) {
 }
 
 func (w *workstation) command(line string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(w.t.Context(), testenv.Patience)
 	w.t.Cleanup(cancel)
 	line = os.Expand(line, func(name string) string { return w.vars[name] })
 	cmd := exec.CommandContext(ctx, w.binary, strings.Fields(line)...)
@@ -106,6 +106,7 @@ func (w *workstation) serve(host, flags string) {
 }
 
 func TestSecurityCommands(t *testing.T) {
+	harness.Parallel(t)
 	w, issuer := newWorkstation(t), authtest.NewIssuer(t)
 	w.expect(0, "secure ./sec --host localhost"+secureFlags, "current profile: localhost")
 	w.serve("localhost", "--oauth-issuer "+issuer.URL+" --oauth-jwks-url "+issuer.JWKSURL+
@@ -257,6 +258,7 @@ func (w *workstation) revokeUser() {
 }
 
 func TestSecureCommandSetsUpACluster(t *testing.T) {
+	harness.Parallel(t)
 	probe, err := net.Listen("tcp", "127.0.0.3:0")
 	if err != nil {
 		harness.Skip(t, "this machine has only one loopback address: %v", err)

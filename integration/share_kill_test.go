@@ -48,6 +48,7 @@ type jobTracker struct {
 // TestKillUnderRetriesAndLetters kills random brokers under a share group. Every job that can
 // succeed must be accepted, and every other job must have exactly one dead letter.
 func TestKillUnderRetriesAndLetters(t *testing.T) {
+	harness.Parallel(t)
 	t.Run("one node", func(t *testing.T) { killUnderJobs(t, []*harness.Server{harness.Start(t, harness.Options{})}) })
 	t.Run("three brokers", func(t *testing.T) { killUnderJobs(t, harness.StartCluster(t, 3).Brokers) })
 }

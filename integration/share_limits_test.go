@@ -20,7 +20,9 @@ func TestShareLimits(t *testing.T) {
 	a, b := twoOwners(t, s.Addr())
 	c, d := a.join("c"), a.newMember("d")
 	a.expect("a fourth member", codeName(d.beat(d.heartbeat(0)).ErrorCode), "GROUP_MAX_SIZE_REACHED")
-	a.expect("a third session", c.acquire(5), "request SHARE_SESSION_LIMIT_REACHED")
+	third := c.waitingFetch(5)
+	third.MaxWaitMillis = 100 // The refusal comes after the wait.
+	a.expect("a third session", c.do(third), "request SHARE_SESSION_LIMIT_REACHED")
 	awaitLog(t, s, "--group-share-max-size")
 	awaitLog(t, s, "--group-share-max-share-sessions")
 	wantUntouched(a, b)
@@ -83,7 +85,7 @@ func (m *rawMember) renew(byFetch bool, first, last int64) string {
 // the same fetch, but not those that were fetched more than a second earlier.
 func TestShareLocksExpire(t *testing.T) {
 	harness.Parallel(t)
-	stretched(t, renewSomeLocks)
+	harness.Stretched(t, renewSomeLocks)
 }
 
 func renewSomeLocks(t *testing.T, stretch time.Duration) (tooLate error) {
@@ -206,7 +208,7 @@ func TestShareFetchBytes(t *testing.T) {
 	}
 	q.expect("accepting it", a.ack(ackRange(7, 7, ackAccept)), "ok")
 	r, began = a.waitingFetch(100), time.Now()
-	r.MinBytes, r.MaxWaitMillis = 2*size+size/2, int32(testenv.Patience.Milliseconds())
+	r.MinBytes = 2*size + size/2
 	a.send(r)
 	for range 3 {
 		q.append(q.batchOf(1, 1000))

@@ -43,7 +43,7 @@ func (q *rawQueue) deleteOffsets(group, topic string) string {
 func (q *rawQueue) deleteBelow(offset int64) {
 	q.t.Helper()
 	out := rawRequest[*kmsg.DeleteRecordsResponse](q.t, q.c, &kmsg.DeleteRecordsRequest{
-		Version: 2, TimeoutMillis: 10_000, Topics: []kmsg.DeleteRecordsRequestTopic{
+		Version: 2, TimeoutMillis: patienceMs, Topics: []kmsg.DeleteRecordsRequestTopic{
 			{Topic: q.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}}},
 		},
 	})

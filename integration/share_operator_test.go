@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // shareOperator runs chronos commands for one share group, which has a job topic and a dead-letter
@@ -29,9 +30,14 @@ type shareOperator struct {
 	turn         int // each command goes to the next broker
 	client       *kgo.Client
 	group, topic string
-	// patience replaces the default limit of each wait.
-	patience time.Duration
 }
+
+// longLock is a group config that outlasts every wait, so that no expiry can hide a job that a worker has dropped
+// or kept. The brokers need the flag allowLongLocks.
+const (
+	longLock       = "share.record.lock.duration.ms=3600000"
+	allowLongLocks = "--group-share-max-record-lock-duration=1h"
+)
 
 func newShareOperator(t *testing.T, brokers []*harness.Server, configs ...string) *shareOperator {
 	t.Helper()
@@ -111,7 +117,7 @@ func (d *shareOperator) wantFailure(want string, line ...string) {
 
 func (d *shareOperator) eventually(try func() error) {
 	d.t.Helper()
-	if err := harness.Eventually(cmp.Or(d.patience, 10*time.Second), try); err != nil {
+	if err := harness.Eventually(testenv.Patience, try); err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -372,7 +378,7 @@ func testShareKilledWorker(t *testing.T, brokers []*harness.Server) {
 	lines := bufio.NewScanner(out)
 	d.awaitLine(lines, "begun")
 	_ = cmd.Process.Kill()
-	_ = out.(*os.File).SetReadDeadline(time.Now().Add(30 * time.Second))
+	_ = out.(*os.File).SetReadDeadline(time.Now().Add(testenv.Patience))
 	if lines.Scan() || lines.Err() != nil {
 		t.Errorf("the job still has its output: %v", lines.Err())
 	}

@@ -68,7 +68,7 @@ func codeName(code int16) string {
 
 func (q *rawQueue) create(topic string, configs ...string) [16]byte {
 	q.t.Helper()
-	r := &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{
+	r := &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: patienceMs, Topics: []kmsg.CreateTopicsRequestTopic{
 		{Topic: topic, NumPartitions: 1, ReplicationFactor: 1},
 	}}
 	for i := 0; i < len(configs); i += 2 {
@@ -227,7 +227,7 @@ func (m *rawMember) fetch(records int32, acks ...rawAck) *kmsg.ShareFetchRequest
 // waitingFetch builds a ShareFetch that waits up to ten seconds for a record.
 func (m *rawMember) waitingFetch(records int32) *kmsg.ShareFetchRequest {
 	r := m.fetch(records)
-	r.MinBytes, r.MaxWaitMillis = 1, 10_000
+	r.MinBytes, r.MaxWaitMillis = 1, patienceMs
 	return r
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var retriesBackoff = flag.Duration("retries.backoff", 0,
@@ -39,7 +40,7 @@ func (m *rawMember) process(deliveries int, ack int8, got func(offset int64, cou
 		r := m.fetch(1000, acks...)
 		r.MinBytes, r.MaxWaitMillis, acks = 1, 1000, nil
 		out := rawRequest[*kmsg.ShareFetchResponse](m.t, m.conn, r)
-		if words := m.summarize(out); out.ErrorCode != 0 || time.Since(last) > time.Minute+*retriesBackoff {
+		if words := m.summarize(out); out.ErrorCode != 0 || time.Since(last) > testenv.Patience+*retriesBackoff {
 			m.t.Fatalf("%d deliveries are missing, and the response is %q", deliveries, words)
 		}
 		for _, a := range out.Topics[0].Partitions[0].AcquiredRecords {

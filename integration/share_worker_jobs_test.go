@@ -367,13 +367,12 @@ func testPushOutage(t *testing.T, brokers []*harness.Server) {
 func TestShareWorkersOutliveALeader(t *testing.T) {
 	harness.Parallel(t)
 	const jobs, concurrency = 150, 6
-	c := harness.StartSettledCluster(t, 3)
-	d := newShareOperator(t, c.Brokers)
-	d.patience = 25 * time.Second // for a start and half of the jobs; a lock's expiry would hide a dropped one
+	c := harness.StartSettledCluster(t, 3, allowLongLocks)
+	d := newShareOperator(t, c.Brokers, longLock)
 	c.AwaitPreferred()
 	shell := *d
 	shell.group += "-shell"
-	shell.configure("share.auto.offset.reset=earliest")
+	shell.configure(longLock, "share.auto.offset.reset=earliest")
 	d.put(numberTexts(0, jobs/2)...)
 	// The job at offset 10 of each partition waits at a gate.
 	held, gate, err := os.Pipe()

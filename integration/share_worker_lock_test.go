@@ -63,8 +63,8 @@ func (j *runningJob) suspend() {
 	})
 }
 
-// awaitKilled waits until the job's child process has exited. Its timeout is much shorter than the
-// default lock duration.
+// awaitKilled waits until the job's child process has exited. Its timeout is much shorter than
+// longLock.
 func (j *runningJob) awaitKilled() {
 	j.t.Helper()
 	j.eventually(func() error {
@@ -131,8 +131,8 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.Parallel(t)
-			s := harness.Start(t, harness.Options{Args: []string{"--group-share-min-record-lock-duration", "1s"}})
-			test(newShareOperator(t, []*harness.Server{s}))
+			s := harness.Start(t, harness.Options{Args: []string{"--group-share-min-record-lock-duration=1s", allowLongLocks}})
+			test(newShareOperator(t, []*harness.Server{s}, longLock))
 		})
 	}
 }

@@ -20,6 +20,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
+// patienceMs is the timeout of a raw request that must succeed.
+const patienceMs = int32(testenv.Patience / time.Millisecond)
+
 // Retry intervals of clients.
 const (
 	clientRetry = 20 * time.Millisecond

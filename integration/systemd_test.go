@@ -60,7 +60,7 @@ func startService(t *testing.T, args ...string) service {
 func (s service) wantReady(status string) {
 	s.t.Helper()
 	message := make([]byte, 4096)
-	noError(s.t, s.socket.SetReadDeadline(time.Now().Add(time.Minute)))
+	noError(s.t, s.socket.SetReadDeadline(time.Now().Add(testenv.Patience)))
 	n, err := s.socket.Read(message)
 	if text := string(message[:n]); err != nil || !strings.HasPrefix(text, "READY=1\nSTATUS="+status) {
 		s.t.Fatalf("systemd gets %q: %v\n%s", text, err, s.Logs())

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -270,7 +271,17 @@ func (x teams) throttleShop() {
 	var polls sync.WaitGroup
 	x.Cleanup(polls.Wait)
 	for range 200 {
-		polls.Go(func() { x.send("shop", `POST /v1/shares/shop.q/receive {"wait":"60s"}`) })
+		// Each polls again, as a worker does. On a busy machine, the first poll may end before the last has begun.
+		polls.Go(func() {
+			_ = harness.Eventually(testenv.Patience, func() error { // awaitPolls reports a failure.
+				got := x.send("shop", `POST /v1/shares/shop.q/receive {"wait":"60s"}`)
+				if x.Context().Err() != nil {
+					return nil
+				}
+				x.Logf("a poll has ended with %.200s", got)
+				return errors.New(got)
+			})
+		})
 	}
 	x.awaitPolls("shop", 200)
 }

@@ -41,10 +41,10 @@ func napOf(ms int64) *run.Suspension {
 // No broker has a replica both before and after the move.
 func TestRunsMoveWithTheirPartitions(t *testing.T) {
 	harness.Parallel(t)
-	c := harness.StartCluster(t, 3, shortFlowLocks...)
+	c := harness.StartCluster(t, 3)
 	q := &flowQueue{t: t, name: "orders", addrs: []string{c.Broker(2).HTTPAddr(), c.Broker(3).HTTPAddr()}}
 	q.must("POST /queues", map[string]any{
-		"name": q.name, "workflows": true, "partitions": flowPartitions, "replicas": 1, "lock": "2s",
+		"name": q.name, "workflows": true, "partitions": flowPartitions, "replicas": 1, "lock": flowLock,
 	}, nil)
 	admin := kadm.NewClient(newClient(t, c.Broker(2).Addr()))
 	moveTo := func(node int32) {
@@ -118,7 +118,7 @@ func TestWritesOfRunsCountTowardTheProduceQuota(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.Parallel(t)
-			s := harness.Start(t, harness.Options{Args: shortFlowLocks})
+			s := harness.Start(t, harness.Options{})
 			q := newFlowQueue(t, "orders", s)
 			newWorkstation(t).expect(0, "quota set --user ANONYMOUS --produce-rate 100 --bootstrap "+s.Addr(), "")
 			q.change(startOrder, "a", run.Done)
@@ -134,7 +134,7 @@ func TestWritesOfRunsCountTowardTheProduceQuota(t *testing.T) {
 
 func TestWorkflowQueueRefusesKafkaWorkersAndCompaction(t *testing.T) {
 	harness.Parallel(t)
-	s := harness.Start(t, harness.Options{Args: shortFlowLocks})
+	s := harness.Start(t, harness.Options{})
 	q, admin := newFlowQueue(t, "orders", s), kadm.NewClient(newClient(t, s.Addr()))
 	q.change(startEcho, "a", run.Done)
 	topics, err := admin.ListTopics(testContext(t), q.name)
@@ -169,7 +169,7 @@ func TestWorkflowQueueRefusesKafkaWorkersAndCompaction(t *testing.T) {
 func TestASkipOfOverdueRecordsSparesRuns(t *testing.T) {
 	harness.Parallel(t)
 	w, backup := newWorkstation(t), t.TempDir()
-	s := harness.Start(t, harness.Options{Args: shortFlowLocks})
+	s := harness.Start(t, harness.Options{})
 	q := newFlowQueue(t, "orders", s)
 	q.suspend("waiting", run.Commit{Suspend: &run.Suspension{}})
 	// A pause keeps the records pending, so that they are overdue without a wait.
@@ -183,7 +183,7 @@ func TestASkipOfOverdueRecordsSparesRuns(t *testing.T) {
 	w.expect(0, "backup create "+backup+" --http "+s.HTTPAddr(), "")
 	s.Kill()
 
-	s = harness.Prepare(t, harness.Options{Args: shortFlowLocks})
+	s = harness.Prepare(t, harness.Options{})
 	w.expect(0, "restore "+backup+" --data-dir "+s.DataDir(), "")
 	s.Up()
 	q.addrs = []string{s.HTTPAddr()}

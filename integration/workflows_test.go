@@ -29,7 +29,10 @@ import (
 
 const flowPartitions = 3
 
-// shortFlowLocks lets a job return soon if a kill has cut off its response.
+// flowLock outlasts a turn on a busy machine. It also expires within the 30 s of a wait, in case a response is lost.
+const flowLock = "20s"
+
+// shortFlowLocks allows the locks of newKilledFlowQueue.
 var shortFlowLocks = []string{"--group-share-min-record-lock-duration", "1s"}
 
 // flowQueue is a client of a workflow queue. It sends each request to the next broker.
@@ -41,16 +44,25 @@ type flowQueue struct {
 }
 
 func newFlowQueue(t *testing.T, name string, brokers ...*harness.Server) *flowQueue {
-	q := &flowQueue{t: t, name: name}
-	for _, s := range brokers {
-		q.addrs = append(q.addrs, s.HTTPAddr())
-	}
-	return q.create()
+	return (&flowQueue{t: t, name: name, addrs: httpAddrsOf(brokers)}).create(flowLock)
 }
 
-func (q *flowQueue) create() *flowQueue {
+// newKilledFlowQueue returns a queue whose jobs return soon if a kill has cut off a response. Its workers must expect
+// to lose locks.
+func newKilledFlowQueue(t *testing.T, brokers ...*harness.Server) *flowQueue {
+	return (&flowQueue{t: t, name: "orders", addrs: httpAddrsOf(brokers)}).create("2s")
+}
+
+func httpAddrsOf(brokers []*harness.Server) (addrs []string) {
+	for _, s := range brokers {
+		addrs = append(addrs, s.HTTPAddr())
+	}
+	return addrs
+}
+
+func (q *flowQueue) create(lock string) *flowQueue {
 	q.must("POST /queues", map[string]any{
-		"name": q.name, "workflows": true, "partitions": flowPartitions, "lock": "2s", "backoff": "1ms",
+		"name": q.name, "workflows": true, "partitions": flowPartitions, "lock": lock, "backoff": "1ms",
 	}, nil)
 	return q
 }
@@ -78,8 +90,14 @@ func (q *flowQueue) send(ctx context.Context, route string, body any) (status in
 }
 
 // call repeats a request for as long as the brokers are unavailable.
-func (q *flowQueue) call(ctx context.Context, route string, body, into any) (err error) {
+func (q *flowQueue) call(ctx context.Context, route string, body, into any) error {
+	_, err := q.countTries(ctx, route, body, into)
+	return err
+}
+
+func (q *flowQueue) countTries(ctx context.Context, route string, body, into any) (tries int, err error) {
 	_ = harness.Eventually(testenv.Patience, func() error {
+		tries++
 		status, response := q.send(ctx, route, body)
 		err = fmt.Errorf("%s: %d %s", route, status, response)
 		switch {
@@ -92,7 +110,7 @@ func (q *flowQueue) call(ctx context.Context, route string, body, into any) (err
 		}
 		return nil
 	})
-	return err
+	return tries, err
 }
 
 func (q *flowQueue) must(route string, body, into any) {
@@ -115,7 +133,11 @@ func (q *flowQueue) change(r httpapi.RunRequest, id string, want ...run.Outcome)
 	q.t.Helper()
 	r.ID = &id
 	var got httpapi.RunResults
-	err := q.call(q.t.Context(), "POST /queues/{}/runs", httpapi.RunRequests{Requests: []httpapi.RunRequest{r}}, &got)
+	body := httpapi.RunRequests{Requests: []httpapi.RunRequest{r}}
+	tries, err := q.countTries(q.t.Context(), "POST /queues/{}/runs", body, &got)
+	if tries > 1 && slices.Contains(want, run.Done) { // A try without a result may have been carried out.
+		want = append(want, run.Duplicate)
+	}
 	if err != nil || !slices.Contains(want, got.Results[0].Outcome) {
 		q.t.Errorf("%s %s: got %+v, %v; want %v", r.Op, id, got, err, want)
 	}
@@ -302,7 +324,7 @@ func (q *flowQueue) survive(faults ...func()) {
 func TestRunsSurviveKills(t *testing.T) {
 	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{Args: shortFlowLocks})
-	newFlowQueue(t, "orders", s).survive(s.Restart, s.Restart, func() {
+	newKilledFlowQueue(t, s).survive(s.Restart, s.Restart, func() {
 		s.Kill()
 		index := filepath.Join(s.DataDir(), "index")
 		if err := os.Rename(index, filepath.Join(t.TempDir(), "index")); err != nil {
@@ -315,7 +337,7 @@ func TestRunsSurviveKills(t *testing.T) {
 func TestRunsSurviveKilledLeaders(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, 3, shortFlowLocks...)
-	q := newFlowQueue(t, "orders", c.Brokers...)
+	q := newKilledFlowQueue(t, c.Brokers...)
 	killLeader := func(partition int32) func() {
 		return func() {
 			leader := c.Broker(c.Leader(q.name, partition))
@@ -334,7 +356,7 @@ func TestRunsSurviveKilledLeaders(t *testing.T) {
 
 func TestWorkflowQueue(t *testing.T) {
 	harness.Parallel(t)
-	s := harness.Start(t, harness.Options{Args: shortFlowLocks})
+	s := harness.Start(t, harness.Options{})
 	t.Run("Kafka", func(t *testing.T) { newFlowQueue(t, "kafka", s).testKafka(s.Addr()) })
 	t.Run("refusals", func(t *testing.T) { newFlowQueue(t, "refusals", s).testRefusals(s.Addr()) })
 	t.Run("stall", func(t *testing.T) { newFlowQueue(t, "stall", s).testStall() })
@@ -468,13 +490,13 @@ func (q *flowQueue) testStall() {
 func TestSweepRepairsAndForgetsRuns(t *testing.T) {
 	harness.Parallel(t)
 	w := newWorkstation(t)
-	launch, addr, err := harness.ServeLaunch("", append([]string{"--dev"}, shortFlowLocks...)...)
+	launch, addr, err := harness.ServeLaunch("", "--dev")
 	w.check(err)
 	launch.Args = slices.DeleteFunc(launch.Args, func(arg string) bool { return arg == "--data-dir" || arg == "" })
 	server, err := launch.Start()
 	w.check(err)
 	t.Cleanup(func() { w.check(server.Stop()) })
-	q := (&flowQueue{t: t, name: "orders", addrs: []string{launch.HTTPAddr}}).create()
+	q := (&flowQueue{t: t, name: "orders", addrs: []string{launch.HTTPAddr}}).create(flowLock)
 	q.change(startEcho, "old", run.Done)
 	w.check(q.takeTurn(t.Context(), q.receive("30s", 1)[0]))
 	q.must("POST /clock/advance", map[string]any{"by": "8d"}, nil)

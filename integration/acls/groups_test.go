@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,12 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-const patience = time.Minute
 
 // cluster has three brokers, the topics "jobs" and "secret", and the user alice.
 type cluster struct {
@@ -66,7 +64,7 @@ func (c *cluster) must(err error) {
 
 func (c *cluster) eventually(try func() error) {
 	c.t.Helper()
-	c.must(harness.Eventually(patience, try))
+	c.must(harness.Eventually(testenv.Patience, try))
 }
 
 // addACL creates an ACL for alice through each broker, so that it is in force on all of them.

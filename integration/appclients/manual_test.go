@@ -12,7 +12,7 @@ import (
 
 // TestNodeExample runs the test that the manual shows, with the tarball and the server on the PATH.
 func TestNodeExample(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const dir = "../../docs/examples/node/"
 	cmd := Node.Command(t.Context(), t, dir+"reminders.test.js")
 	binary, binaryErr := harness.Binary()

@@ -50,7 +50,7 @@ func TestScenarios(t *testing.T) {
 				continue
 			}
 			t.Run(who.name+"/"+scenario.name, func(t *testing.T) {
-				t.Parallel()
+				harness.Parallel(t)
 				scenario.play(newStage(t, who, scenario.isSecure))
 			})
 		}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var (
@@ -39,7 +41,7 @@ func TestValues(t *testing.T) {
 	for _, from := range valuePrograms {
 		for _, to := range valuePrograms {
 			t.Run(from.name+" to "+to.name, func(t *testing.T) {
-				t.Parallel()
+				harness.Parallel(t)
 				t.Logf("-appclients.seed %d", *valueSeed)
 				s := newStage(t, from, false)
 				s.create(waitMax)

@@ -29,7 +29,7 @@ var dunningPrograms = []struct {
 func TestWorkflowsOfTheManual(t *testing.T) {
 	for _, p := range dunningPrograms {
 		t.Run(p.client.Name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			dir := t.TempDir()
 			who := subject{client: p.client, driver: filepath.Join(dir, p.file)}
 			s := newStageWith(t, who, true, harness.Options{IsDev: true})

@@ -46,7 +46,7 @@ type primary struct {
 }
 
 func TestBackupsUnderLoad(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	dir := store{location: t.TempDir()}
 	s3 := seaweed.Start(t)
 	bucket := store{"s3://" + seaweed.Bucket + "/primary", s3.Env(s3.Admin)}

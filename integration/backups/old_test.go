@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var commit = flag.String("backups.commit", "", "the commit after which TestWriteOldBackup names its archive")
@@ -16,7 +18,7 @@ var commit = flag.String("backups.commit", "", "the commit after which TestWrite
 // TestOldBackups verifies and restores the backups that earlier commits have written. The comment of
 // an archive is the time at which it was written.
 func TestOldBackups(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	archives, err := filepath.Glob("testdata/backup-*.zip")
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("testdata has no backups: %v", err)

@@ -9,7 +9,7 @@ import (
 
 // TestOnePartitionDoesNotStopTheBackups kills a broker that has the only replica of some partitions.
 func TestOnePartitionDoesNotStopTheBackups(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	c, dir := harness.PrepareCluster(t, make([]string, 3)), t.TempDir()
 	c.UpAll()
 	expect := func(code int, line string, texts ...string) {

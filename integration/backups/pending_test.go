@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/workload"
 )
 
@@ -19,7 +20,7 @@ var pendingCount = flag.Int("backups.pending", 20_000, "pending records in the b
 // TestManyPendingRecords restores a single node to three brokers. The topic is paused, so that its
 // records stay pending however long the backup takes.
 func TestManyPendingRecords(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const topic, produceBatch = "reminders", 10_000
 	s, count, lap := store{location: t.TempDir()}, *pendingCount, time.Now()
 	step := func(what string) {

@@ -11,9 +11,10 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/workload"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-var timeout = flag.Duration("backups.patience", 90*time.Second, "timeout for a command, and for progress")
+var timeout = flag.Duration("backups.patience", testenv.Patience, "timeout for a command, and for progress")
 
 // serverFlags enforce ACLs on the listener apps. The other clients are anonymous, and may do everything.
 // The short session lets a restored share group drop the members of the original cluster.

@@ -67,7 +67,7 @@ func wantInvisible(w *workload.World, topic string) {
 // TestTopicIsRestoredUnderLoad deletes a topic, and restores it by the manual's steps. The broker that the command
 // talks to is killed meanwhile. The other topics have the load of package workload.
 func TestTopicIsRestoredUnderLoad(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w, c := workload.New(t, *seed, *timeout), prepare(t, 3)
 	c.UpAll()
 	w.Connect(c)
@@ -147,10 +147,10 @@ func (wire *tripwire) interrupt(w *workload.World, args []string, step string, n
 
 // TestTopicRestoreSurvivesKills kills the command and all brokers after each step of one restore.
 func TestTopicRestoreSurvivesKills(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			w := attach(t, prepare(t, size))
 			o, wire := backUpOrders(w), newTripwire(t, w.Broker(1))
 			args := []string{"topic", "restore", "orders", o.location, "--as", "copy", "--move-queues", "--rate=4MiB"}
@@ -186,7 +186,7 @@ func TestTopicRestoreSurvivesKills(t *testing.T) {
 // TestManyRestoredTopicsShareRaftGroups restores more topics than the brokers keep Raft groups for. One of the restores
 // begins without a broker, which comes back in the middle of it.
 func TestManyRestoredTopicsShareRaftGroups(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const copies, groupsMax = 13, 32
 	w := attach(t, prepare(t, 3))
 	o := backUpOrders(w)

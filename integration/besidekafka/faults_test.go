@@ -18,6 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var (
@@ -59,7 +60,7 @@ func deploy(t *testing.T, servers int) *deployment {
 	kafka, k := strings.Join(kafkas, ","), at(t, strings.Join(kafkas, ","))
 	d.bootstrap, d.admin = strings.Join(addrs, ","), kadm.NewClient(k.open())
 	create := func(topic string, partitions int32, timestamps string) {
-		must(t, harness.Eventually(patience, func() error { // It takes all three brokers.
+		must(t, harness.Eventually(testenv.Patience, func() error { // It takes all three brokers.
 			_, err := d.admin.CreateTopic(bounded(t), partitions, 3, map[string]*string{"message.timestamp.type": &timestamps}, topic)
 			return err
 		}))
@@ -83,7 +84,7 @@ func pick[T any](d *deployment, all []T) T { return all[d.rng.IntN(len(all))] }
 
 // settle waits until every part is well, so that the next event finds all replicas.
 func (d *deployment) settle() {
-	must(d.t, harness.Eventually(2*patience, func() error {
+	must(d.t, harness.Eventually(testenv.Patience, func() error {
 		topics, err := d.admin.ListTopicsWithInternal(bounded(d.t))
 		topics.EachPartition(func(p kadm.PartitionDetail) {
 			if len(p.ISR) < len(p.Replicas) {
@@ -110,7 +111,7 @@ func (d *deployment) moveLeaders() {
 	})
 	_, err = d.admin.AlterPartitionAssignments(ctx, request)
 	must(d.t, err)
-	must(d.t, harness.Eventually(patience, func() error {
+	must(d.t, harness.Eventually(testenv.Patience, func() error {
 		_, _ = d.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, before.TopicsSet()) // The metadata shows the result.
 		after, err := d.admin.ListTopicsWithInternal(ctx)
 		after.EachPartition(func(p kadm.PartitionDetail) {
@@ -155,7 +156,7 @@ func (d *deployment) restoreNode() {
 	d.run(0, "chronos restore finish --overdue deliver --bootstrap", s.Addr())
 	code := regexp.MustCompile(`--resume \S+`)
 	var resume string
-	must(d.t, harness.Eventually(patience, func() error {
+	must(d.t, harness.Eventually(testenv.Patience, func() error {
 		for _, r := range d.relays {
 			problems := r.await("any health", func(health) bool { return true }).Problems
 			if resume = code.FindString(strings.Join(problems, " ")); resume != "" {

@@ -18,12 +18,11 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
 	page = "kafka/beside.md"
-	// patience bounds each command and each wait. Only a fault should reach it.
-	patience = 2 * time.Minute
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -36,7 +35,7 @@ func must(t *testing.T, err error) {
 }
 
 func bounded(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -108,7 +107,7 @@ func (h home) run(code int, words ...string) string {
 	p := h.spawn(strings.Join(words, " "))
 	select {
 	case <-p.Exited():
-	case <-time.After(patience):
+	case <-time.After(testenv.Patience):
 		h.t.Fatalf("%s does not end", words)
 	}
 	if p.ExitCode() != code {
@@ -150,8 +149,8 @@ type health struct {
 
 func (r *relay) await(what string, holds func(health) bool) (h health) {
 	r.t.Helper()
-	must(r.t, harness.Eventually(patience, func() error {
-		response, err := (&http.Client{Timeout: patience}).Get("http://" + r.httpAddr + "/health")
+	must(r.t, harness.Eventually(testenv.Patience, func() error {
+		response, err := (&http.Client{Timeout: testenv.Patience}).Get("http://" + r.httpAddr + "/health")
 		if err != nil {
 			return err
 		}
@@ -227,14 +226,14 @@ func startNodes(t *testing.T, n apachekafka.Node, count int) (all []*kafka) {
 		k.Process = spawn(t, "Kafka", k.launch)
 	}
 	for _, k := range all {
-		must(t, harness.Eventually(patience, k.launch.Ready))
+		must(t, harness.Eventually(testenv.Patience, k.launch.Ready))
 	}
 	return all
 }
 
 func (k *kafka) up(t *testing.T) {
 	k.Process = spawn(t, "Kafka", k.launch)
-	must(t, harness.Eventually(patience, k.launch.Ready))
+	must(t, harness.Eventually(testenv.Patience, k.launch.Ready))
 }
 
 // clients connects to one cluster.

@@ -13,10 +13,11 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestPlainKafka(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	k := startKafka(t, apachekafka.Node{})
 	for name, test := range map[string]func(*testing.T, string){
 		"first record": checkFirstRecord, "refusals": checkRefusals, "alert": checkAlert, "systemd": checkUnit,
@@ -24,7 +25,7 @@ func TestPlainKafka(t *testing.T) {
 		"restored target topic": checkRestoredTargetTopic,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			test(t, k.addr)
 		})
 	}
@@ -51,7 +52,7 @@ func checkFirstRecord(t *testing.T, kafka string) {
 		t.Errorf("the consumer prints %q after %v", out, delay)
 	}
 	h.run(0, harness.Snippet(t, page, "# Cancel a record", addrs...))
-	must(t, harness.Eventually(patience, func() error {
+	must(t, harness.Eventually(testenv.Patience, func() error {
 		const history = "chronos schedule history --topic reminders --id invoice-7 --bootstrap"
 		if out := h.run(0, history, addrs[3], "|| true"); !strings.Contains(out, "cancelled") {
 			return errors.New(out)
@@ -107,7 +108,7 @@ func checkAlert(t *testing.T, kafka string) {
 
 // Waiting out a throttle inside a transaction would let that time out, and repeat its records.
 func TestAQuotaAbortsNothing(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	h, s, kafka := newHome(t), harness.Start(t, harness.Options{}), startKafka(t, apachekafka.Node{}).addr
 	_, err := kadm.NewClient(at(t, kafka).open()).AlterClientQuotas(bounded(t), []kadm.AlterClientQuotaEntry{{
 		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("chronos-relay")}},

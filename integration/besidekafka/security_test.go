@@ -18,6 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const password = "the-password-of-the-test"
@@ -81,7 +82,7 @@ func (s secured) addUser(t *testing.T, user, prefix string, acls []acl) home {
 		[]kadm.UpsertSCRAM{{User: user, Mechanism: kadm.ScramSha256, Iterations: 4096, Password: password}})
 	must(t, err)
 	h, client := newHome(t), s.as(t, user).open()
-	must(t, harness.Eventually(patience, func() error { return client.Ping(t.Context()) }))
+	must(t, harness.Eventually(testenv.Patience, func() error { return client.Ping(t.Context()) }))
 	h.write("ca.crt", readFile(t, s.CAFile))
 	h.write("relay.password", password)
 	h.run(0, harness.Snippet(t, page, "# Log in to Kafka", "kafka.example:9093", s.kafka, "--user relay", "--user "+user))
@@ -89,7 +90,7 @@ func (s secured) addUser(t *testing.T, user, prefix string, acls []acl) home {
 }
 
 func TestSecuredKafka(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := secured{Security: harness.NewSecurity(t), chronos: harness.Start(t, harness.Options{}).Addr()}
 	pair, err := tls.LoadX509KeyPair(s.CertFile, s.KeyFile)
 	must(t, err)
@@ -107,7 +108,7 @@ func TestSecuredKafka(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			test(t)
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -155,7 +156,7 @@ func (l *traffic) revise() {
 // await calls check under the lock until it passes.
 func (l *traffic) await(check func() error) {
 	l.t.Helper()
-	must(l.t, harness.Eventually(2*patience, func() error {
+	must(l.t, harness.Eventually(testenv.Patience, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return errors.Join(l.failure, check())

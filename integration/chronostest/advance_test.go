@@ -15,6 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/chronostest"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -37,7 +38,7 @@ type fixture struct {
 
 func start(t *testing.T, flags ...string) *fixture {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	f := &fixture{Server: chronostest.Start(t, flags...), t: t, ctx: ctx}
 	f.producer = f.client()
@@ -140,9 +141,9 @@ func remindAfter14Days(t *testing.T) {
 
 func TestReminder(t *testing.T) { remindAfter14Days(t) }
 
-// TestReminderTakesUnderASecond includes the start and the stop of the server. It repeats a slow
+// TestMeasuredReminderTakesUnderASecond includes the start and the stop of the server. It repeats a slow
 // attempt, because other processes may have had the CPU.
-func TestReminderTakesUnderASecond(t *testing.T) {
+func TestMeasuredReminderTakesUnderASecond(t *testing.T) {
 	seeds.Long(t)
 	for range 20 {
 		began := time.Now()

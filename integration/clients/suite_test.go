@@ -13,11 +13,8 @@ import (
 	"github.com/IBM/sarama"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
-
-// testMax is the timeout of one test. Tests wait for events, so it only ends a test that would
-// hang.
-const testMax = 60 * time.Second
 
 // markersEvery is the polling interval for transaction markers.
 const markersEvery = 100 * time.Millisecond
@@ -182,41 +179,47 @@ func TestGroupResumes(t *testing.T) {
 // TestSchedules writes three scheduled records, by both headers, and reads them when they are due.
 func TestSchedules(t *testing.T) {
 	t.Parallel()
-	each(t, func(t *testing.T, c client) {
-		topic := createTopic(t)
-		reviveBroker(t) // so that the leader dies before anything is due
-		before := time.Now()
-		ts := before.Add(2 * time.Second).UnixMilli()
-		own := [2]string{"mine", "kept"}
-		sent := []message{
-			{key: "k", value: "by ts", headers: [][2]string{
-				{headerTs, strconv.FormatInt(ts, 10)}, own,
-			}},
-			{key: "k", value: "by delay", headers: [][2]string{own, {headerDelay, "2500ms"}}},
-			{key: "k", value: "by time", headers: [][2]string{
-				own, {headerTs, before.Add(5 * time.Second).UTC().Format(time.RFC3339Nano)},
-			}},
-		}
-		offsets := c.produce(t, topic, produceOptions{codec: "none", idempotent: c.idempotent}, sent)
-		t.Logf("%s reports the offsets %v for three scheduled records", c.name, offsets)
-		if !slices.Equal(offsets, c.scheduled) {
-			t.Errorf("reported offsets %v, want %v as the README says", offsets, c.scheduled)
-		}
-		if end := endOffset(t, topic); time.Now().UnixMilli() < ts && end != 0 {
-			t.Errorf("the partition ends at %d before anything is due", end)
-		}
-		kill(t, partitionLeader, topic)
-		read := c.consume(t, topic, len(sent))
-		for i := range sent {
-			checkDelivered(t, read[i], sent[i])
-		}
-		if due := dueOf(t, read[0]); due != ts {
-			t.Errorf("due %d, want %d", due, ts)
-		}
-		if end := endOffset(t, topic); end != int64(len(sent)) {
-			t.Errorf("the partition ends at %d: the client resent records that were acknowledged with offset -1", end)
-		}
-	})
+	each(t, func(t *testing.T, c client) { harness.Stretched(t, c.checkSchedules) })
+}
+
+func (c client) checkSchedules(t *testing.T, stretch time.Duration) (tooLate error) {
+	topic := createTopic(t)
+	reviveBroker(t) // so that the leader dies before anything is due
+	before := time.Now()
+	ts := before.Add(2 * stretch * time.Second).UnixMilli()
+	own := [2]string{"mine", "kept"}
+	sent := []message{
+		{key: "k", value: "by ts", headers: [][2]string{
+			{headerTs, strconv.FormatInt(ts, 10)}, own,
+		}},
+		{key: "k", value: "by delay", headers: [][2]string{own, {headerDelay, fmt.Sprintf("%dms", 2500*stretch)}}},
+		{key: "k", value: "by time", headers: [][2]string{
+			own, {headerTs, before.Add(5 * stretch * time.Second).UTC().Format(time.RFC3339Nano)},
+		}},
+	}
+	offsets := c.produce(t, topic, produceOptions{codec: "none", idempotent: c.idempotent}, sent)
+	if tooLate = harness.AcceptedBefore(time.UnixMilli(ts)); tooLate != nil {
+		return tooLate
+	}
+	t.Logf("%s reports the offsets %v for three scheduled records", c.name, offsets)
+	if !slices.Equal(offsets, c.scheduled) {
+		t.Errorf("reported offsets %v, want %v as the README says", offsets, c.scheduled)
+	}
+	if end := endOffset(t, topic); time.Now().UnixMilli() < ts && end != 0 {
+		t.Errorf("the partition ends at %d before anything is due", end)
+	}
+	kill(t, partitionLeader, topic)
+	read := c.consume(t, topic, len(sent))
+	for i := range sent {
+		checkDelivered(t, read[i], sent[i])
+	}
+	if due := dueOf(t, read[0]); due != ts {
+		t.Errorf("due %d, want %d", due, ts)
+	}
+	if end := endOffset(t, topic); end != int64(len(sent)) {
+		t.Errorf("the partition ends at %d: the client resent records that were acknowledged with offset -1", end)
+	}
+	return nil
 }
 
 var positionForm = regexp.MustCompile(`^\d+\.\d+\.\d+$`)
@@ -274,7 +277,7 @@ func checkSame(t *testing.T, read, sent []message) {
 
 func testContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), testMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -112,7 +112,7 @@ func TestWorkQueuesShowsTheSpringWorker(t *testing.T) {
 func TestQuickStarts(t *testing.T) {
 	for _, q := range quickStarts {
 		t.Run(q.language, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			q.need(t)
 			blocks := consoleBlock.FindAllStringSubmatch(section(t, q.heading), -1)
 			if len(blocks) == 0 {

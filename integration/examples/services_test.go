@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestServicesAreShort(t *testing.T) {
@@ -46,7 +47,7 @@ func testService(t *testing.T, server *harness.Server, dir string, blocks [][]st
 
 func awaitText(t *testing.T, server *harness.Server, route, want string) {
 	t.Helper()
-	for poll, end := time.Tick(50*time.Millisecond), time.Now().Add(workerMax); ; <-poll {
+	for poll, end := time.Tick(50*time.Millisecond), time.Now().Add(testenv.Patience); ; <-poll {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+server.HTTPAddr()+"/v1/"+route, nil)
 		if err != nil {
 			t.Fatal(err)

@@ -11,20 +11,17 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-// workerMax bounds the life of a worker.
-const workerMax = time.Minute
-
 func forEachWorker(t *testing.T, test func(*testing.T, quickStart)) {
-	t.Parallel()
+	harness.Parallel(t)
 	for _, q := range quickStarts {
 		if q.worker != "" {
 			t.Run(q.language, func(t *testing.T) {
-				t.Parallel()
+				harness.Parallel(t)
 				q.client.Need(t)
 				test(t, q)
 			})
@@ -36,7 +33,7 @@ func forEachWorker(t *testing.T, test func(*testing.T, quickStart)) {
 // unless warnings is set.
 func startWorker(t *testing.T, q quickStart, url string, warnings io.Writer) (*exec.Cmd, *bufio.Reader) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), workerMax)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	_, file, _ := strings.Cut(q.worker, " ")
 	cmd := q.client.Command(ctx, t, filepath.Join(root, q.dir(), file))

@@ -105,7 +105,7 @@ func TestApplications(t *testing.T) {
 
 // TestLibrdkafkaApplications is the short form of TestApplications.
 func TestLibrdkafkaApplications(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	steps := []func(*stage){claimMessageIDs, restartBroker}
 	e := event{isDistant: true, happen: func(s *stage) { steps[s.round](s) }}
 	e.repeat(t, len(steps), drivers.StartLibrdkafka(t))
@@ -175,8 +175,8 @@ func (s *stage) createTopic(topic string, partitions, replicas int) {
 
 // newStage starts brokers that have a listener with TLS and one without for the applications.
 func (e event) newStage(t *testing.T, libraries []drivers.Library) *stage {
-	seed := seeds.New(t)
-	s := &stage{world: &world{World: workload.New(t, seed, clientPatience), rng: rand.New(rand.NewPCG(seed, 1))}}
+	seed, patience := seeds.New(t), max(clientPatience, *timeout)
+	s := &stage{world: &world{World: workload.New(t, seed, patience), rng: rand.New(rand.NewPCG(seed, 1))}}
 	args := slices.Concat(workload.Flags, e.flags, []string{
 		"--auto-create-topics", "--num-partitions", fmt.Sprint(len(allPartitions)), "--journal-size", "64MiB",
 	})

@@ -16,6 +16,9 @@
 //
 // # Options
 //
+// With -faults.all or -faults.clients, the tests limit the time of each recovery, and need the
+// machine to themselves.
+//
 // make faults prints the longest stalls. It needs pip, a JDK, Maven and root, because each broker
 // gets a network namespace. Without root, ARGS=-faults.loopback runs the scenarios that need no
 // network partition. -faults.rounds and -faults.hold lengthen some scenarios. This selects one, and

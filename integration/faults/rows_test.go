@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/workload"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var (
@@ -18,7 +19,8 @@ var (
 	rounds  = flag.Int("faults.rounds", 3, "how often a row repeats its kill or restart")
 	hold    = flag.Duration("faults.hold", 3*time.Second, "how long a broker stays frozen or cut off, at least")
 	timers  = flag.Int("faults.timers", 60_000, "how many records are due at one instant in row 35")
-	timeout = flag.Duration("faults.patience", 30*time.Second, "timeout for recovery, progress and deliveries")
+	timeout = flag.Duration("faults.patience", 30*time.Second,
+		"timeout for recovery, progress and deliveries, with -faults.all or -faults.clients")
 
 	onLoopback = flag.Bool("faults.loopback", false, "only rows that cut links get namespaces; the others need no root")
 )
@@ -58,11 +60,25 @@ func TestMain(m *testing.M) {
 	if addrs := os.Getenv(consumerEnv); addrs != "" {
 		consume(strings.Split(addrs, ","), os.Args[1])
 	}
+	flag.Parse()
+	if !isMeasuring() {
+		*timeout = max(*timeout, testenv.Patience)
+	}
 	harness.Main(m)
 }
 
-// TestRows runs the scenarios sequentially, because they measure latencies.
+// isMeasuring reports whether the run needs the machine to itself. It then prints latencies, and limits the time of
+// each recovery.
+func isMeasuring() bool { return *all || *withClients }
+
+func parallelUnlessMeasuring(t *testing.T) {
+	if !isMeasuring() {
+		harness.Parallel(t)
+	}
+}
+
 func TestRows(t *testing.T) {
+	parallelUnlessMeasuring(t)
 	for _, row := range rows {
 		if !row.isQuick && !*all {
 			continue
@@ -71,13 +87,17 @@ func TestRows(t *testing.T) {
 		if wired == loopback && *all && !*onLoopback {
 			wired = namespaces
 		}
-		t.Run(row.name, func(t *testing.T) { newWorld(t, wired).runScenario(row.fault) })
+		t.Run(row.name, func(t *testing.T) {
+			parallelUnlessMeasuring(t)
+			newWorld(t, wired).runScenario(row.fault)
+		})
 	}
 }
 
 // TestCopierAbortsOpenTransaction starts the workload from a state that a kill sometimes leaves: an
 // open transaction with offsets and no client.
 func TestCopierAbortsOpenTransaction(t *testing.T) {
+	parallelUnlessMeasuring(t)
 	w := newWorld(t, loopback)
 	former := w.initProducer(func() int32 { return w.Coordinator(harness.TxnCoordinator, workload.Copier) },
 		new(workload.Copier))

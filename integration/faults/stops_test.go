@@ -40,7 +40,7 @@ func TestClientsOutliveOrderlyStops(t *testing.T) {
 	if *withClients {
 		stops, dir = 30, buildClients(t)
 	} else {
-		t.Parallel()
+		harness.Parallel(t)
 	}
 	w := newWorld(t, loopback)
 	var workers []*worker

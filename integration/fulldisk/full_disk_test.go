@@ -185,7 +185,7 @@ func (w *smallDisks) expectFreed() {
 // TestFullDisks fills one disk and then all disks under the mixed workload, and applies each remedy
 // of the manual. Retention has its default interval of five minutes.
 func TestFullDisks(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := newSmallDisks(t)
 	w.Create("probe")
 	w.prepareUpkeep()

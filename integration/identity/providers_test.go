@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth/authtest"
 )
@@ -93,7 +94,7 @@ func TestTheManualsSettingsGiveOneIdentity(t *testing.T) {
 		},
 	} {
 		t.Run(heading, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			s := startSite(t, settingsOf(t, heading, p.start(t).url), p.client)
 			for groups, mayRead := range map[string]bool{`["staff"]`: true, `["staff","contractors"]`: false, "null": false} {
 				s.expectPerson(p.sign(p.access, groups), "ann", mayRead, memberOf(groups))
@@ -101,7 +102,7 @@ func TestTheManualsSettingsGiveOneIdentity(t *testing.T) {
 		})
 	}
 	t.Run("Kubernetes", func(t *testing.T) { // It has no login for people.
-		t.Parallel()
+		harness.Parallel(t)
 		const mount, name = "/var/run/secrets/kubernetes.io/serviceaccount/", "system:serviceaccount:staff:mailer"
 		p := &imitation{signer: authtest.NewIssuer(t)}
 		server := httptest.NewUnstartedServer(p)
@@ -121,7 +122,7 @@ func startPlainSite(t *testing.T) (*site, *imitation) {
 }
 
 func TestHealthReportsALoginWithoutGroups(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s, _ := startPlainSite(t)
 	wantText(t, s.logIn(memberOf("")), "User:ann")
 	s.await(s.Logs, "wrong rights")
@@ -129,7 +130,7 @@ func TestHealthReportsALoginWithoutGroups(t *testing.T) {
 }
 
 func TestTheConsoleNeedsTheScope(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	p := (&imitation{client: "console", scope: "kafka", id: `"sub":"ann"`}).start(t)
 	s := startSite(t, "oauth-audience: a\noauth-scope: kafka\noauth-issuer: "+p.url, p.client)
 	wantText(t, s.logIn(memberOf("")), "add it to --oidc-scopes")
@@ -137,7 +138,7 @@ func TestTheConsoleNeedsTheScope(t *testing.T) {
 }
 
 func TestTheLimitOfATokenHoldsAtEveryPort(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	const limit = "the limit for a token is 64 KiB"
 	s, p := startPlainSite(t)
 	largestUpTo := func(bytes int) (token string) {
@@ -165,7 +166,7 @@ func TestTheLimitOfATokenHoldsAtEveryPort(t *testing.T) {
 }
 
 func TestTwoClustersOnOneHostKeepTheirSessions(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	first, _ := startPlainSite(t)
 	second, _ := startPlainSite(t)
 	second.jar = first.jar

@@ -13,7 +13,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -91,7 +91,7 @@ func startSite(t *testing.T, settings, client string) *site {
 
 func send(t *testing.T, client *http.Client, r *http.Request) (*http.Response, string) {
 	t.Helper()
-	client.Timeout, r.Close = 2*time.Minute, true
+	client.Timeout, r.Close = testenv.Patience, true
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	response, err := client.Do(r)
 	check(t, err)
@@ -189,7 +189,7 @@ func (s *site) expectPerson(token, name string, mayRead bool, visit func(string)
 
 func (s *site) await(read func() string, part string) {
 	s.t.Helper()
-	check(s.t, harness.Eventually(time.Minute, func() error {
+	check(s.t, harness.Eventually(testenv.Patience, func() error {
 		if text := read(); !strings.Contains(text, part) {
 			return fmt.Errorf("%q is missing from: %s", part, text)
 		}

@@ -13,13 +13,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
-
-// noticeMax bounds the wait until all brokers report that a broker went down or came back.
-const noticeMax = 30 * time.Second
 
 // toolbox is a cluster and one JVM that runs Kafka's tools against broker 1.
 type toolbox struct {
@@ -34,7 +31,7 @@ type toolbox struct {
 // TestKafkaToolsOnACluster checks that Kafka's tools behave as kafkaproto/APIS.md describes. Each step
 // depends on the earlier steps.
 func TestKafkaToolsOnACluster(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	needPrograms(t)
 	b := startTools(t)
 	b.Cluster = harness.StartCluster(t, 3, "--rack", "r{n}")
@@ -135,7 +132,7 @@ func (b *toolbox) report(t *testing.T, command string, err error) {
 // awaitOutput is like wantOutput, but retries while a change propagates between the brokers.
 func (b *toolbox) awaitOutput(t *testing.T, command string, patterns ...string) {
 	t.Helper()
-	b.report(t, command, harness.Eventually(noticeMax, func() error { return b.try(t, "0", command, patterns...) }))
+	b.report(t, command, harness.Eventually(testenv.Patience, func() error { return b.try(t, "0", command, patterns...) }))
 }
 
 func (b *toolbox) brokers(t *testing.T) {

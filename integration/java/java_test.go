@@ -53,7 +53,7 @@ func buildPrograms() {
 // run runs a program against a new server and expects exit code 0.
 func run(t *testing.T, program string, args ...string) {
 	t.Helper()
-	t.Parallel()
+	harness.Parallel(t)
 	needPrograms(t)
 	server := harness.Start(t, harness.Options{})
 	args = append([]string{server.Addr()}, args...)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // This file has the processes and clients of TestMigrationWithMirrorMaker.
@@ -271,7 +272,7 @@ func (all topicRecords) withoutLast(n int) topicRecords {
 
 // read returns the records of a topic up to its end, and thus waits for the transactions that are open.
 func (s *site) read(topic string) (all topicRecords, err error) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), noticeMax)
+	ctx, cancel := context.WithTimeout(s.t.Context(), testenv.Patience)
 	defer cancel()
 	client := s.newClient(kgo.KeepControlRecords())
 	defer client.Close()

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // unbilledRecords is how many records of each partition the group billing leaves unread in Kafka.
@@ -36,7 +38,7 @@ var controlHeaders = [][]string{
 // TestMigrationWithMirrorMaker follows docs/kafka/migrate.md, with the page's own settings and commands, from
 // Apache Kafka to a secured ChronosDB and back.
 func TestMigrationWithMirrorMaker(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	m := newMigration(t)
 	m.prepareChronos()
 	m.fillKafka()

@@ -25,7 +25,7 @@ const (
 // TestReassignPartitionsTool takes kafka-reassign-partitions through its whole workflow. Each step
 // depends on the earlier steps. Apache Kafka passes the same steps, and -v prints the tool's output.
 func TestReassignPartitionsTool(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	needPrograms(t)
 	r := &reassignment{toolbox: startTools(t), dir: t.TempDir()}
 	if *againstKafka {

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth/authtest"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const billingPassword = "the-password-of-billing"
@@ -32,7 +33,7 @@ type secureTools struct {
 // TestKafkaToolsWithSecurity manages a user with kafka-configs and kafka-acls. The Java admin client,
 // producer and consumer then log in as that user, with the settings of docs/security/clients.md.
 func TestKafkaToolsWithSecurity(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	needPrograms(t)
 	issuer := authtest.NewIssuer(t)
 	tools := startTools(t, "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="+issuer.TokenURL)
@@ -116,7 +117,7 @@ func (s *secureTools) awaitTopic(t *testing.T, topic string) {
 	defer client.Close()
 	request := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
 	for i := range s.brokers {
-		err := harness.Eventually(noticeMax, func() error {
+		err := harness.Eventually(testenv.Patience, func() error {
 			response, err := request.RequestWith(t.Context(), client.Broker(i+1))
 			if err != nil {
 				return err

@@ -20,7 +20,7 @@ var shareFlags = []string{
 // TestShareConsumer runs the cases of Shares.java. Package shareclients also runs them with older
 // clients and on three brokers.
 func TestShareConsumer(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	needPrograms(t)
 	server := harness.Start(t, harness.Options{Args: shareFlags})
 	classes := filepath.Join(programs.dir, "classes") + ":" + libraries()
@@ -31,7 +31,7 @@ func TestShareConsumer(t *testing.T) {
 // the earlier steps. With three brokers, the test kills the partition leader and then the group
 // coordinator between steps.
 func TestShareTools(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	needPrograms(t)
 	b := startTools(t) // The subtests share one JVM, to load the classes only once.
 	t.Run("one broker", func(t *testing.T) {

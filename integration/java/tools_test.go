@@ -12,7 +12,7 @@ import (
 // TestKafkaTools runs Kafka's command-line tools as their shell scripts do. Each must exit with 0
 // and print the output that Kafka users expect.
 func TestKafkaTools(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	needPrograms(t)
 	server := harness.Start(t, harness.Options{})
 	plan := filepath.Join(t.TempDir(), "plan.json")

@@ -12,12 +12,11 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
 	chart = "../../packaging/helm/chronosdb"
-	// patience bounds each command and each wait. Only a broken cluster should reach it.
-	patience = 2 * time.Minute
 )
 
 func TestMain(m *testing.M) { harness.Main(m, removeImage) }
@@ -41,7 +40,7 @@ func must(t *testing.T, err error) {
 func await(t *testing.T, what string, try func() error) {
 	t.Helper()
 	began := time.Now()
-	if err := harness.Eventually(patience, try); err != nil {
+	if err := harness.Eventually(testenv.Patience, try); err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
 	t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
@@ -52,7 +51,7 @@ func await(t *testing.T, what string, try func() error) {
 type home string
 
 func (h home) run(program string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
 	// A script's commands would outlive the shell, and keep its output open for ever.

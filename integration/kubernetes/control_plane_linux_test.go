@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const kubeconfig = `{"apiVersion": "v1", "kind": "Config", "current-context": "test",
@@ -95,7 +96,9 @@ func (p *controlPlane) connect() error {
 	if p.client != nil {
 		p.client.CloseIdleConnections()
 	}
-	p.client = &http.Client{Timeout: patience, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	p.client = &http.Client{
+		Timeout: testenv.Patience, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}},
+	}
 	return p.call("GET", "/readyz", "", nil)
 }
 

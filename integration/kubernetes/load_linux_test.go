@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -88,7 +90,7 @@ func (l *load) verify() {
 	t := l.t
 	t.Helper()
 	l.stop()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	must(t, l.client.Flush(ctx))
 	consumer, err := kgo.NewClient(append(l.options, kgo.ConsumeTopics(l.topic), kgo.Rack("zone-0"))...)

@@ -9,20 +9,18 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
 	password   = "password-of-all-users"
 	iterations = 4096
-	// patience bounds every wait. It allows for a JVM that starts on a busy machine.
-	patience = 2 * time.Minute
 	// closed is the verdict for a request that makes the server close the connection.
 	closed = "!closed"
 )
@@ -117,7 +115,7 @@ func (b *broker) catchUp(t *testing.T) {
 
 // await repeats a request until its verdict has no error and contains want.
 func (b *broker) await(t *testing.T, name string, req kmsg.Request, want string) (verdict string) {
-	check(t, harness.Eventually(patience, func() error {
+	check(t, harness.Eventually(testenv.Patience, func() error {
 		if verdict = b.send(t, name, req); strings.Contains(verdict, "!") || !strings.Contains(verdict, want) {
 			return fmt.Errorf("%s: got %s, want %q and no error", kmsg.NameForKey(req.Key()), verdict, want)
 		}
@@ -158,7 +156,7 @@ func (b *broker) connect(t *testing.T, name string) *harness.Conn {
 }
 
 func (b *broker) dial(t *testing.T, name string) *harness.Conn {
-	conn, err := harness.DialTimeout(b.addr, patience)
+	conn, err := harness.DialTimeout(b.addr, testenv.Patience)
 	check(t, err)
 	if name != unauthenticated {
 		logIn(t, conn, name)

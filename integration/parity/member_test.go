@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 type groupProtocol int
@@ -71,7 +72,7 @@ func (m *member) join() (code int16) {
 		return m.heartbeat()
 	}
 	m.conn = m.b.dial(m.t, admin)
-	check(m.t, harness.Eventually(patience, func() error {
+	check(m.t, harness.Eventually(testenv.Patience, func() error {
 		code = m.joinClassic()
 		if code == kerr.MemberIDRequired.Code {
 			code = m.joinClassic()

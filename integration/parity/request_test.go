@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const transactionalAttribute = 1 << 4
@@ -61,7 +62,7 @@ func (b *broker) fill(t *testing.T, v reflect.Value, value any) {
 func (b *broker) fillStruct(t *testing.T, v reflect.Value, fields map[string]any) {
 	v.Addr().Interface().(interface{ Default() }).Default()
 	if timeout := v.FieldByName("TimeoutMillis"); timeout.IsValid() {
-		timeout.SetInt(patience.Milliseconds())
+		timeout.SetInt(testenv.Patience.Milliseconds())
 	}
 	if partitions := v.FieldByName("Partitions"); partitions.IsValid() {
 		partitions.Set(reflect.MakeSlice(partitions.Type(), 1, 1))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/apachekafka"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var record = flag.Bool("parity.record", false, "run the scenarios against Apache Kafka, and record its verdicts")
@@ -75,7 +76,7 @@ func startKafka(t *testing.T, properties []string) *broker {
 	check(t, err)
 	kill := sync.OnceFunc(process.Kill)
 	t.Cleanup(kill)
-	if err := harness.Eventually(patience, launch.Ready); err != nil {
+	if err := harness.Eventually(testenv.Patience, launch.Ready); err != nil {
 		t.Fatalf("start Kafka: %v\n%s", err, process.Logs())
 	}
 	return newBroker(t, addr, true, kill)

@@ -12,16 +12,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-const patience = time.Minute
 
 // proxy says how to run a program in the foreground, with all its files in the directory DIR.
 type proxy struct {
@@ -117,7 +115,7 @@ func (s site) post(path, body string) []byte {
 // retry repeats a request until it succeeds, as a worker does.
 func (s site) retry(path, body string) {
 	s.Helper()
-	s.must(harness.Eventually(patience, func() error {
+	s.must(harness.Eventually(testenv.Patience, func() error {
 		_, err := s.send(s.Context(), path, body)
 		return err
 	}))
@@ -146,7 +144,7 @@ func (s site) cycle(value string) (receipts []string) {
 // awaitPolls waits until each broker has a poll, or has none. It gives up before a poll ends by itself.
 func (s site) awaitPolls(hasSome bool) {
 	s.Helper()
-	s.must(harness.Eventually(30*time.Second, func() error {
+	s.must(harness.Eventually(testenv.Patience, func() error {
 		for i, b := range s.cluster.Brokers {
 			if used := b.Metrics()[`chronos_limit_used_ratio{limit="http_polls"}`]; used > 0 != hasSome {
 				return fmt.Errorf("broker %d uses %v of its polls", i+1, used)
@@ -172,7 +170,7 @@ func (s site) stopWorkersDuringPolls() {
 func TestWorkersBehindAProxy(t *testing.T) {
 	for _, p := range proxies {
 		t.Run(p.program, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			s := p.start(t, "--http-proxies=127.0.0.1", "--http-allow-remote-writes", "--http-allow-remote-reads")
 			s.post("queues", `{"name":"jobs","attempts":1,"lock":"10m"}`)
 			s.stopWorkersDuringPolls()

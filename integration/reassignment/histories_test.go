@@ -15,7 +15,7 @@ import (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestDrainLastsThroughRestarts(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := operator.Start(t, seeds.New(t))
 	node := w.Controller()
 	awaitDrained := func(want bool) {
@@ -75,7 +75,7 @@ func startStalled(w *operator.Operator, words string) *harness.Process {
 // TestCancel cancels a move and a removal in the middle of their copies. The second cancel arrives
 // while the new broker is down, so that it must find out after its restart.
 func TestCancel(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := operator.Start(t, seeds.New(t))
 	a := w.NewArchive()
 	w.UnderLoad(func() {
@@ -109,7 +109,7 @@ func TestCancel(t *testing.T) {
 // TestReplicasReturn moves a partition away from a broker while that is down, and back to it. It
 // then removes a broker, whose data directory must be refused from then on.
 func TestReplicasReturn(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := operator.Start(t, seeds.New(t))
 	a := w.NewArchive()
 	w.UnderLoad(func() {
@@ -134,7 +134,7 @@ func TestReplicasReturn(t *testing.T) {
 }
 
 func TestBadInputChangesNothing(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w := operator.Start(t, 0)
 	w.NewArchive()
 	refuseAll := func(operations int, cases [][2]string) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/operator"
 	"github.com/chronosdb/chronosdb/integration/support/workload"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
@@ -12,7 +13,7 @@ import (
 
 // TestALostRackStopsNothing adds a third rack to a cluster, and kills the rack that had two of its first three brokers.
 func TestALostRackStopsNothing(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	w, c := &operator.Operator{World: workload.New(t, seeds.New(t), *operator.Timeout)}, operator.InRacks(t, "aab")
 	c.UpAll()
 	w.Connect(c)

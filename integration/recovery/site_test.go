@@ -51,7 +51,7 @@ func follow(t *testing.T, c *harness.Cluster, procedures []procedure) {
 	s := &site{Busy: operator.NewBusy(t, c)}
 	defer s.End()
 	s.During(func() { s.AwaitMetric(c.Broker(1), `chronos_commit_way_bytes_total{way="shared"}`, 1<<20) })
-	t.Parallel() // The disk is no longer saturated.
+	harness.Parallel(t) // The disk is no longer saturated.
 	s.lastUnsure = s.Next
 	s.do(0, fmt.Sprintf("queue create %s --partitions %d", queue, queuePartitions))
 	for _, p := range procedures {

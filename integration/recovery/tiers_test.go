@@ -17,7 +17,7 @@ import (
 )
 
 func TestSavingTheRecordsOfACorruptTieredPartition(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	dir := t.TempDir()
 	w, s := operator.StartTiered(t, dir, "--remote-delete-delay", "1s")
 	w.Chronos(0, "topic create "+operator.TieredTopic+" --partitions 1 --config remote.storage.enable=true --bootstrap "+s.Addr())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -41,7 +42,7 @@ func newPair(t *testing.T, partitions int32, settings ...string) (kafka, chronos
 func (s *side) awaitWait() {
 	s.t.Helper()
 	least := math.Inf(1)
-	s.must(nil, harness.Eventually(patience, func() error {
+	s.must(nil, harness.Eventually(testenv.Patience, func() error {
 		metrics, err := harness.Scrape(s.HTTPAddr())
 		if err != nil {
 			return err
@@ -292,7 +293,7 @@ func TestANewRouteBeginsAtItsStart(t *testing.T) {
 	from.produce(old, record(0, "new"))
 	start(from, to, relay.Options{Start: new(time.Now().Add(-time.Minute).UnixMilli())})
 	to.expect("out", "new")
-	from.must(nil, harness.Eventually(patience, func() error {
+	from.must(nil, harness.Eventually(testenv.Patience, func() error {
 		offsets, err := from.admin.FetchOffsets(t.Context(), positions)
 		if got := offsets["in"][0].At; got != 2 {
 			return fmt.Errorf("the source's group is at %d: %w", got, err)
@@ -315,7 +316,7 @@ func TestAnIdlePairWritesNothing(t *testing.T) {
 	r := startBeside(kafka.tap(count), chronos.tap(count), relay.Options{})
 	awaitProbes := func() {
 		probes.Store(0)
-		kafka.must(nil, harness.Eventually(patience, func() error {
+		kafka.must(nil, harness.Eventually(testenv.Patience, func() error {
 			if n := probes.Load(); n < 20 {
 				return fmt.Errorf("%d probes", n)
 			}
@@ -325,7 +326,7 @@ func TestAnIdlePairWritesNothing(t *testing.T) {
 	r.await(isWell)
 	kafka.produce(record(0, "a", delay, "1h"))
 	r.await("Copied:1 ")
-	kafka.must(nil, harness.Eventually(patience, func() error { // The way back first passes the commit marker.
+	kafka.must(nil, harness.Eventually(testenv.Patience, func() error { // The way back first passes the commit marker.
 		written.Store(0)
 		awaitProbes()
 		if n := written.Load(); n > 0 {

@@ -19,10 +19,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 	"github.com/chronosdb/chronosdb/integration/chronostest"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
-
-const patience = 60 * time.Second
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "8") // The tests mostly wait for the relay's intervals.
@@ -118,7 +117,7 @@ func record(partition int32, value string, headers ...string) *kgo.Record {
 
 // read returns all committed records of a topic.
 func (s *side) read(topic string) (all []*kgo.Record) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), testenv.Patience)
 	defer cancel()
 	ends, _ := s.admin.ListCommittedOffsets(ctx, topic)
 	client := s.connect(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
@@ -142,7 +141,7 @@ func (s *side) read(topic string) (all []*kgo.Record) {
 // await returns a topic's records when there are at least n.
 func (s *side) await(topic string, n int) (all []*kgo.Record) {
 	s.t.Helper()
-	s.must(nil, harness.Eventually(patience, func() error {
+	s.must(nil, harness.Eventually(testenv.Patience, func() error {
 		if all = s.read(topic); len(all) < n {
 			return fmt.Errorf("%s has %d records, want %d", topic, len(all), n)
 		}
@@ -202,7 +201,7 @@ func run(t *testing.T, r *relay.Relay) instance {
 // await waits until the first route's report, as %+v prints it, matches. It returns the submatches.
 func (i instance) await(pattern string) (found []string) {
 	i.t.Helper()
-	if err := harness.Eventually(patience, func() error {
+	if err := harness.Eventually(testenv.Patience, func() error {
 		report := fmt.Sprintf("%+v", i.Reports()[0])
 		if found = regexp.MustCompile(pattern).FindStringSubmatch(report); found == nil {
 			return fmt.Errorf("the report is %s, want %s", report, pattern)

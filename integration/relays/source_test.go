@@ -113,7 +113,7 @@ func TestUnusablePositionCopiesNothing(t *testing.T) {
 func TestCirclesAreRefused(t *testing.T) {
 	from, to := pair(t, 1, 1)
 	reverse := relay.Route{Source: "out", Target: "in"}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	for _, o := range []relay.Options{
 		{Routes: []relay.Route{{Source: "in", Target: "in"}}}, {Routes: []relay.Route{route, reverse}}, {RejectedTopic: "in"},

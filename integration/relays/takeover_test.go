@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 type fate int
@@ -160,7 +161,7 @@ func runWithLosses(t *testing.T, seed uint64, atLeastOnce bool) {
 			records = append(records, r)
 		}
 		from.must(nil, from.client.ProduceSync(t.Context(), records...).FirstErr())
-		to.must(nil, harness.Eventually(patience, func() error {
+		to.must(nil, harness.Eventually(testenv.Patience, func() error {
 			got := map[string]int{}
 			for _, r := range append(to.read("out"), to.read("rejected")...) {
 				key := string(r.Key)

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // runText returns the workflow and the values of a run in out, or the status if there is none.
@@ -57,7 +58,7 @@ func TestRequestsForRunsComeIn(t *testing.T) {
 				t.Fatalf("without a relay, the run is %s", got)
 			}
 			begin(kafka, chronos, relay.Options{RejectedTopic: "rejected"})
-			chronos.must(nil, harness.Eventually(patience, func() error {
+			chronos.must(nil, harness.Eventually(testenv.Patience, func() error {
 				got := chronos.runText("a") + ", " + chronos.runText("b") + ", " + chronos.runText("plain")
 				if got != `dunning "secret" 900, notify 100 "secret", 404` {
 					return fmt.Errorf("the runs are %s", got)

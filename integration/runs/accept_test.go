@@ -3,11 +3,13 @@ package runs
 import (
 	"errors"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 // A job that is accepted before its commit is stored would leave the run to the sweep.
 func TestUnstoredCommitKeepsItsJob(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	q := newQueue(t, 1, longLock)
 	s := q.cluster.Brokers[0]
 	q.must("start a run", func() error {

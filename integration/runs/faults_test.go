@@ -62,12 +62,12 @@ func TestRunsAfterARestoreAndAPurge(t *testing.T) { underRepairs.test(t) }
 func TestRunsWithoutFaults(t *testing.T) { scenario{}.test(t) }
 
 func (s scenario) test(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for seed := range seeds.First(*seedCount) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			for _, brokers := range []int{1, 3} {
 				t.Run(fmt.Sprint("brokers=", brokers), func(t *testing.T) {
-					t.Parallel()
+					harness.Parallel(t)
 					s.play(t, seed, brokers)
 				})
 			}

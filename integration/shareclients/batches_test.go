@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var batchJobs = flag.Int("shareclients.jobs", 100, "the jobs of TestOnlyBadJobsDie, of which one in twenty is bad")
@@ -27,7 +28,7 @@ type batchWorker func(t *testing.T, addrs []string, report func(poll []string))
 
 // TestOnlyBadJobsDie runs clients that merge the responses of three brokers into one poll.
 func TestOnlyBadJobsDie(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	t.Run("franz-go", func(t *testing.T) { workInBatches(t, franzBatchWorker()) })
 	t.Run("franz-go asking in turn", func(t *testing.T) {
 		needAll(t)
@@ -128,14 +129,14 @@ func workInBatches(t *testing.T, start batchWorker) {
 			first = last
 		}
 	})
-	must(t, harness.Eventually(workMax, func() error {
+	must(t, harness.Eventually(testenv.Patience, func() error {
 		if !q.isDrained() {
 			return errors.New("some jobs are unfinished")
 		}
 		return nil
 	}))
 	// The report of a Java poll passes through a pipe, and may arrive after its acknowledgement.
-	must(t, harness.Eventually(time.Second, func() error {
+	must(t, harness.Eventually(testenv.Patience, func() error {
 		mu.Lock()
 		defer mu.Unlock()
 		var lost []string

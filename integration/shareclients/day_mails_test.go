@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -118,7 +119,7 @@ func (q *mailQueue) awaitWorking() {
 	for _, w := range q.workers {
 		select {
 		case <-w.working:
-		case <-time.After(2*q.length + workMax):
+		case <-time.After(2*q.length + testenv.Patience):
 			q.day.t.Fatalf("%s has started no job", w.cmd)
 		}
 	}
@@ -161,7 +162,7 @@ func (q *mailQueue) startWorker(client *appclients.Client, source string, first 
 func (q *mailQueue) windDown() {
 	q.awaitWorking()
 	q.stopTraffic()
-	must(q.day.t, harness.Eventually(q.length+workMax, func() error {
+	must(q.day.t, harness.Eventually(q.length+testenv.Patience, func() error {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if len(q.starts) < q.sent {
@@ -178,7 +179,7 @@ func (q *mailQueue) check() {
 	go func() { q.exits.Wait(); close(exited) }() // The end of the test kills the workers.
 	select {
 	case <-exited:
-	case <-time.After(q.length + workMax):
+	case <-time.After(q.length + testenv.Patience):
 		t.Fatal("an HTTP worker has not exited after SIGTERM")
 	}
 	byWorker := map[string]int{}

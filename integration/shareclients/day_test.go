@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var dayLength = flag.Duration("shareclients.day", 10*time.Second,
@@ -53,7 +54,7 @@ type day struct {
 // how many jobs ran twice, and why. On a second queue, no long job of the quick starts' HTTP workers may run twice.
 func TestADayOfAQueue(t *testing.T) {
 	needAll(t)
-	t.Parallel()
+	harness.Parallel(t)
 	d := startDay(t)
 	events := []struct {
 		name string
@@ -134,7 +135,7 @@ func (d *day) produce(partition int) {
 }
 
 func (d *day) flush() {
-	ctx, cancel := context.WithTimeout(d.t.Context(), workMax)
+	ctx, cancel := context.WithTimeout(d.t.Context(), testenv.Patience)
 	defer cancel()
 	must(d.t, d.producer.Flush(ctx))
 }
@@ -208,7 +209,7 @@ func (d *day) addPartition() {
 	added, err := kadm.NewClient(d.producer).UpdatePartitions(d.t.Context(), d.partitions, queueName)
 	must(d.t, errors.Join(err, added.Error()))
 	for _, addr := range d.cluster.Addrs() {
-		must(d.t, harness.Eventually(workMax, func() error {
+		must(d.t, harness.Eventually(testenv.Patience, func() error {
 			known, err := harness.Metadata(addr, queueName)
 			if err == nil && len(known.Topics[0].Partitions) < d.partitions {
 				return fmt.Errorf("%s does not know the added partition", addr)
@@ -247,7 +248,7 @@ func (d *day) scaleToZeroAndBack() {
 }
 
 func (d *day) awaitLag(name string, want int) {
-	must(d.t, harness.Eventually(workMax, func() error {
+	must(d.t, harness.Eventually(testenv.Patience, func() error {
 		response, err := http.Get("http://" + d.cluster.Broker(1).HTTPAddr() + "/v1/shares/" + name)
 		if err != nil {
 			return err
@@ -265,7 +266,7 @@ func (d *day) awaitLag(name string, want int) {
 // has one.
 func (d *day) checkDeadLetters() {
 	want := slices.DeleteFunc(slices.Clone(d.jobs), func(job string) bool { return !isFailing(job) })
-	ctx, cancel := context.WithTimeout(d.t.Context(), workMax)
+	ctx, cancel := context.WithTimeout(d.t.Context(), testenv.Patience)
 	defer cancel()
 	reader := newProducer(d.t, d.cluster.Addrs(), kgo.ConsumeTopics(deadLetterTopic))
 	defer reader.PurgeTopicsFromConsuming(deadLetterTopic)

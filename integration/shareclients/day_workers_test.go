@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -147,7 +149,7 @@ func (d *day) stopWorkers(workers []*dayWorker, how syscall.Signal) {
 func (d *day) await(done <-chan struct{}, what string) {
 	select {
 	case <-done:
-	case <-time.After(workMax):
+	case <-time.After(testenv.Patience):
 		d.t.Fatalf("timed out waiting for %s", what)
 	}
 }

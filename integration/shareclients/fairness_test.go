@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // keyedQueue is a queue of one partition on a real server.
@@ -59,7 +60,7 @@ func (q keyedQueue) fill(jobs int, keyOf func(i int) string) {
 
 // work accepts jobs until run returns false.
 func (q keyedQueue) work(workers int, records int32, run func(r *kgo.Record) bool) {
-	ctx, cancel := context.WithTimeout(q.tb.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(q.tb.Context(), testenv.Patience)
 	defer cancel()
 	var all sync.WaitGroup
 	for range workers {
@@ -83,7 +84,7 @@ func (q keyedQueue) work(workers int, records int32, run func(r *kgo.Record) boo
 }
 
 func TestABusyKeyStarvesNoOther(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	s := harness.Start(t, harness.Options{})
 	for i, flags := range []string{"--ordered --rate 100/s", "--fair", "--key-concurrency 2", "--key-rate 100/10s"} {
 		q, ran := newKeyedQueue(t, s, fmt.Sprint("q", i), strings.Fields(flags)...), 0

@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var franzTests = []string{
@@ -26,7 +28,7 @@ const (
 
 // TestFranz runs the share tests that come with franz-go.
 func TestFranz(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	binary := filepath.Join(t.TempDir(), "kgo.test")
 	run(t, "go", "test", "-c", "-vet=off", "-ldflags=-w", "-o", binary, "github.com/twmb/franz-go/pkg/kgo")
 	t.Run("one broker", func(t *testing.T) { runFranz(t, binary, startOne(t), franzTests, nil) })

@@ -43,7 +43,7 @@ func buildJava(t *testing.T) javaArguments {
 // TestJava runs the cases of Shares.java, and has the members of Sharer.java work on a queue.
 func TestJava(t *testing.T) {
 	needAll(t)
-	t.Parallel()
+	harness.Parallel(t)
 	java := buildJava(t)
 	members := func(version string) program {
 		return func(t *testing.T, addrs string) *exec.Cmd {

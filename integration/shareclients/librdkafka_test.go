@@ -13,7 +13,7 @@ const librdkafka, confluentKafka = "2.16.0", "2.16.2"
 
 // TestLibrdkafka has the members of sharer.py work on a queue.
 func TestLibrdkafka(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	if err := command(t, "python3", "-c", "import pip").Run(); err != nil {
 		harness.Missing(t, "python3 with pip is not installed (Debian: apt-get install python3-pip): %v", err)
 	}

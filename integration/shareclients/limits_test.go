@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -26,7 +27,7 @@ const (
 // both limits, and kills each of the three brokers in turn. The workers report when each job ran.
 func TestOrderAndLimitsSurviveKills(t *testing.T) {
 	needAll(t)
-	t.Parallel()
+	harness.Parallel(t)
 	d := &day{t: t, java: buildJava(t), cluster: startThree(t)}
 	d.log = runLog{runs: map[string][]*dayWorker{}, repeats: map[string]int{}}
 	d.producer = newProducer(t, d.cluster.Addrs(), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
@@ -72,7 +73,7 @@ func TestOrderAndLimitsSurviveKills(t *testing.T) {
 
 // awaitJobs waits until n different jobs have run.
 func (d *day) awaitJobs(n int) {
-	must(d.t, harness.Eventually(2*workMax, func() (err error) {
+	must(d.t, harness.Eventually(testenv.Patience, func() (err error) {
 		d.log.locked(func() {
 			if len(d.log.runs) < n {
 				err = fmt.Errorf("%d of %d jobs have run", len(d.log.runs), n)

@@ -12,15 +12,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // The client closes its idle connection after 30 to 60 s, because it has already fetched the next job.
 func TestALongJobOutlastsTheConnectionOfADefaultClient(t *testing.T) {
 	needAll(t)
-	t.Parallel()
+	harness.Parallel(t)
 	q := newKeyedQueue(t, harness.Start(t, harness.Options{Args: serverFlags}), "exports", "--partitions", "1")
 	q.fill(2, func(int) string { return "" })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	closed, results := make(chan struct{}, 1), make(chan error, 2)
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -86,12 +87,12 @@ func (c *fetchConn) Close() error {
 // patience with an idle connection. The second worker gets the job only at the time limit.
 func TestAMemberHoldsItsJobUntilTheTimeLimit(t *testing.T) {
 	needAll(t)
-	t.Parallel()
+	harness.Parallel(t)
 	const limit = 6 * time.Second
 	s := harness.Start(t, harness.Options{Args: append([]string{"--connections-max-idle", "2s"}, serverFlags...)})
 	q := newKeyedQueue(t, s, "exports", "--lock", "2s", "--backoff", "0", "--timeout", limit.String())
 	q.fill(1, func(int) string { return "" })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	take := func(attempt int32) {
 		cl := q.client(kgo.ShareGroup(q.name), kgo.ConsumeTopics(q.name), kgo.ShareMaxRecords(1),

@@ -51,7 +51,7 @@ func TestProducerOutlastsABroker(t *testing.T) {
 	ask := func(ids int) {
 		for i := range ids {
 			req := kmsg.NewPtrInitProducerIDRequest()
-			req.TransactionalID, req.TransactionTimeoutMillis = new(fmt.Sprint("id-", i)), int32(workMax.Milliseconds())
+			req.TransactionalID, req.TransactionTimeoutMillis = new(fmt.Sprint("id-", i)), 60_000
 			resp, err := req.RequestWith(t.Context(), client)
 			must(t, err)
 			must(t, kerr.ErrorForCode(resp.ErrorCode))

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -22,7 +23,6 @@ const (
 	queuePartitions = 3
 	// The members process roundRecords in about a second, at a millisecond per record.
 	roundRecords, transactionRecords = 2400, 30
-	workMax                          = time.Minute
 )
 
 // queue is a job topic, a client program whose members consume it, and the events that they
@@ -159,7 +159,7 @@ func (q *queue) send(client *kgo.Client, count int, isJob bool) {
 		q.sent++
 		records[i] = kgo.StringRecord(fmt.Sprint("job-", q.sent))
 	}
-	ctx, cancel := context.WithTimeout(q.t.Context(), workMax)
+	ctx, cancel := context.WithTimeout(q.t.Context(), testenv.Patience)
 	defer cancel()
 	must(q.t, client.ProduceSync(ctx, records...).FirstErr())
 	for _, r := range records {
@@ -171,7 +171,7 @@ func (q *queue) send(client *kgo.Client, count int, isJob bool) {
 
 func (q *queue) await(what string, holds func() bool) {
 	q.t.Helper()
-	err := harness.Eventually(workMax, func() error {
+	err := harness.Eventually(testenv.Patience, func() error {
 		select {
 		case <-q.ended:
 			q.t.Fatal("the program has ended")

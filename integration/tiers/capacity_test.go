@@ -35,7 +35,7 @@ var workloadTopics = []string{workload.Events, "copies"}
 
 // TestTenTimesTheDisks writes an equal part of its records around each fault.
 func TestTenTimesTheDisks(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	var dirs []string
 	for range 3 {
 		dirs = append(dirs, filepath.Join(harness.NewSmallDisk(t, diskBytes).Dir, "data"))

@@ -14,7 +14,7 @@ import (
 
 // TestRestoreIntoTheBucket loses the server and its objects, and has only the backup.
 func TestRestoreIntoTheBucket(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	store, backups := startStore(t), t.TempDir()
 	w := start(t, useBucket(harness.PrepareSingle(t), store))
 	w.Must(w.chronos("topic create orders --partitions 1 --config local.retention.ms=1" + tiered))

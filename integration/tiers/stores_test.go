@@ -33,7 +33,7 @@ func (w world) expectRefusal(parts ...string) {
 }
 
 func TestUnsharedDirectory(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	shared, own := t.TempDir(), t.TempDir()
 	c := harness.PrepareCluster(t, make([]string, 3), "--remote-storage", shared)
 	c.Broker(3).AddArgs("--remote-storage", own)
@@ -53,7 +53,7 @@ func (w world) expectAcceptance(s *harness.Server) {
 }
 
 func TestWrongCredentials(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	store := startStore(t)
 	for name, keys := range map[string]seaweed.Keys{
 		"wrong secret": {ID: store.Admin.ID, Secret: "wrong"}, "read only": store.Reader,
@@ -71,7 +71,7 @@ func TestWrongCredentials(t *testing.T) {
 
 // TestTwoClustersInOneBucket also gives both the same prefix, and the same name for their topics.
 func TestTwoClustersInOneBucket(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	store := startStore(t)
 	fill := func(line string) world {
 		w := start(t, useBucket(harness.PrepareSingle(t), store))

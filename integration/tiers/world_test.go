@@ -8,15 +8,15 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/seaweed"
 	"github.com/chronosdb/chronosdb/integration/support/workload"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-var timeout = flag.Duration("tiers.patience", 3*time.Minute, "timeout for a step, and for a replay")
+var timeout = flag.Duration("tiers.patience", testenv.Patience, "timeout for a step, and for a replay")
 
 const tiered = " --config remote.storage.enable=true"
 

@@ -10,6 +10,7 @@ import (
 	"github.com/segmentio/kafka-go/sasl/scram"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // kafkaGoRoundTrip covers both of the library's SASL implementations, in Transport and in Dialer.
@@ -25,7 +26,7 @@ func kafkaGoRoundTrip(l *login) (values []string) {
 		mechanism, err = scram.Mechanism(scram.SHA512, user, password)
 	}
 	must(l, err)
-	transport := &kafka.Transport{TLS: l.tls, SASL: mechanism, DialTimeout: waitMax}
+	transport := &kafka.Transport{TLS: l.tls, SASL: mechanism, DialTimeout: testenv.Patience}
 	defer transport.CloseIdleConnections()
 	writer := &kafka.Writer{
 		Addr: kafka.TCP(l.addr), Topic: l.topic, Transport: transport, RequiredAcks: kafka.RequireAll,

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // kafkajsProgram takes the topic, the token and the manual's settings.
@@ -64,7 +65,7 @@ func kafkajsRoundTrip(l *login) []string {
 		harness.Missing(l, "npm is not installed (Debian: apt-get install npm): %v", err)
 	}
 	must(l, installKafkajs())
-	ctx, cancel := context.WithTimeout(l.Context(), waitMax) // The installation may have used up l.ctx.
+	ctx, cancel := context.WithTimeout(l.Context(), testenv.Patience) // The installation may have used up l.ctx.
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", "--input-type=module")
 	cmd.Stdin = strings.NewReader(fmt.Sprintf(kafkajsProgram, l.topic, l.token, l.settings("// kafkajs")))

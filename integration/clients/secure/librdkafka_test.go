@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func librdkafkaRoundTrip(l *login) (values []string) {
@@ -33,7 +35,7 @@ func librdkafkaRoundTrip(l *login) (values []string) {
 	defer consumer.Close()
 	must(l, consumer.Subscribe(l.topic, nil))
 	for range partitions {
-		message, err := consumer.ReadMessage(waitMax)
+		message, err := consumer.ReadMessage(testenv.Patience)
 		must(l, err)
 		values = append(values, string(message.Value))
 	}

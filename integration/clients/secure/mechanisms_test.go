@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth/authtest"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -25,7 +26,6 @@ const (
 	password = "pass,word=with-ü"
 	// partitions makes each client connect to every broker of a cluster.
 	partitions = 3
-	waitMax    = time.Minute
 )
 
 var (
@@ -101,7 +101,7 @@ func startServers(t *testing.T, size int) *servers {
 	defer client.Close()
 	provision(t, kadm.NewClient(client))
 	for node := 1; node <= size; node++ {
-		must(t, harness.Eventually(waitMax, func() error { return hasAllTopics(t, client.Broker(node)) }))
+		must(t, harness.Eventually(testenv.Patience, func() error { return hasAllTopics(t, client.Broker(node)) }))
 	}
 	return s
 }
@@ -167,7 +167,7 @@ type login struct {
 }
 
 func (s *servers) login(t *testing.T, client, mechanism string) *login {
-	ctx, cancel := context.WithTimeout(t.Context(), waitMax)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	l := &login{
 		T: t, servers: s, ctx: ctx, mechanism: mechanism, addr: s.saslAddr, topic: topicOf(client, mechanism),

@@ -22,6 +22,7 @@ var (
 	goroutineHeader = regexp.MustCompile(`^goroutine \d+ .*?(\[.*\]):\n`)
 	// stackDetails matches what differs between goroutines that wait at the same place.
 	stackDetails = regexp.MustCompile(`(?m)\([^()]*\)$| \+0x.*| fp=0x.*| in goroutine \d+`)
+	runtimeFrame = regexp.MustCompile(`(?m)^(created by )?runtime\..*\n\t.*\n?`)
 )
 
 // HasHung reports whether a test has failed late enough for a wait to have reached its bound. That
@@ -45,7 +46,8 @@ func (p *Process) Quit() string {
 	return groupStacks(dump.String())
 }
 
-// groupStacks shortens a dump of Go's runtime. It prints equal stacks once, with their number.
+// groupStacks shortens a dump of Go's runtime. It prints equal stacks once, with their number,
+// and without the runtime's own frames.
 func groupStacks(dump string) string {
 	var stacks []string
 	counts := map[string]int{}
@@ -54,6 +56,7 @@ func groupStacks(dump string) string {
 			continue
 		}
 		stack := stackDetails.ReplaceAllString(goroutineHeader.ReplaceAllString(part, "$1\n"), "")
+		stack = strings.TrimSpace(runtimeFrame.ReplaceAllString(stack, ""))
 		if counts[stack] == 0 {
 			stacks = append(stacks, stack)
 		}

@@ -15,7 +15,6 @@ import (
 // Settings for querying brokers about leaders and coordinators.
 const (
 	queryTimeout    = 2 * time.Second
-	retryInterval   = 50 * time.Millisecond
 	metadataVersion = 12
 )
 
@@ -27,15 +26,6 @@ const (
 	GroupCoordinator CoordinatorKind = iota
 	TxnCoordinator
 )
-
-// Eventually calls try until it succeeds. After the timeout it returns the last error.
-func Eventually(within time.Duration, try func() error) error {
-	for deadline := time.Now().Add(within); ; time.Sleep(retryInterval) {
-		if err := try(); err == nil || time.Now().After(deadline) {
-			return err
-		}
-	}
-}
 
 // Metadata requests the metadata of topics from one broker. No topics means all topics.
 func Metadata(addr string, topics ...string) (*kmsg.MetadataResponse, error) {

@@ -24,11 +24,13 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/workload"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // Timeout limits each wait.
-var Timeout = flag.Duration("operator.patience", 90*time.Second, "timeout for an operation, and for progress")
+var Timeout = flag.Duration("operator.patience", testenv.Patience,
+	"timeout for an operation, and for progress")
 
 // ServerFlags are the flags that the workload needs.
 var ServerFlags = slices.Concat(workload.Flags, workload.ShareFlags)

@@ -14,12 +14,11 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // PasswordUser is the only user that needs a password. A test has to create it.
 const PasswordUser = "forwarder"
-
-const readyMax = 2 * time.Minute
 
 // Server has the superuser postgres and the database shop. It keeps its data and its address across
 // restarts. Only the test's goroutine may call Up and Kill.
@@ -78,7 +77,7 @@ func (s *Server) Up() {
 	var err error
 	s.process, err = harness.Launch{Binary: s.command[0], Args: s.command[1:]}.Spawn()
 	s.must(err)
-	s.must(harness.Eventually(readyMax, func() error {
+	s.must(harness.Eventually(testenv.Patience, func() error {
 		select {
 		case <-s.process.Exited():
 			s.tb.Fatalf("PostgreSQL has exited:\n%s", s.process.Logs())
@@ -108,7 +107,7 @@ func (s *Server) Kill() {
 
 func (s *Server) awaitZombie(pid int) {
 	s.tb.Helper()
-	s.must(harness.Eventually(readyMax, func() error {
+	s.must(harness.Eventually(testenv.Patience, func() error {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err == nil && !strings.Contains(string(stat), ") Z ") {
 			return fmt.Errorf("process %d still runs", pid)
@@ -125,7 +124,7 @@ func (s *Server) stop() {
 	_ = syscall.Kill(s.process.Pid(), syscall.SIGQUIT) // It may have exited.
 	select {
 	case <-s.process.Exited():
-	case <-time.After(readyMax):
+	case <-time.After(testenv.Patience):
 		s.process.Kill()
 	}
 	if s.tb.Failed() {

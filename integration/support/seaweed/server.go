@@ -17,13 +17,13 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Bucket is the bucket that every Server has. It is empty at the start.
 const Bucket = "backups"
 
 const (
-	readyMax   = 2 * time.Minute
 	requestMax = 10 * time.Second
 )
 
@@ -141,7 +141,7 @@ func (s *Server) createBucket(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return harness.Eventually(readyMax, func() error {
+	return harness.Eventually(testenv.Patience, func() error {
 		ctx, cancel := context.WithTimeout(ctx, requestMax)
 		defer cancel()
 		err := client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{})

@@ -1,4 +1,4 @@
-package integration
+package harness
 
 import (
 	"fmt"
@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// stretchMax is the largest factor by which stretched scales a test's delays on a busy machine.
-const stretchMax = 4
+// stretchMax is the largest factor by which Stretched scales a test's delays on a busy machine.
+const stretchMax = 8
 
-// stretched runs a test that must act before or between due times. If the machine was too slow, run
+// Stretched runs a test that must act before or between due times. If the machine was too slow, run
 // returns tooLate and is repeated with twice the stretch factor. A run that fails the test is never
 // repeated.
-func stretched(t *testing.T, run func(t *testing.T, stretch time.Duration) (tooLate error)) {
+func Stretched(t *testing.T, run func(t *testing.T, stretch time.Duration) (tooLate error)) {
 	t.Helper()
 	var tooLate error
 	for stretch := time.Duration(1); stretch <= stretchMax; stretch *= 2 {
@@ -32,9 +32,9 @@ func stretched(t *testing.T, run func(t *testing.T, stretch time.Duration) (tooL
 	}
 }
 
-// acceptedBefore returns an error if firstDue has passed, because the records that were just
+// AcceptedBefore returns an error if firstDue has passed, because the records that were just
 // acknowledged may then not all have been pending.
-func acceptedBefore(firstDue time.Time) (tooLate error) {
+func AcceptedBefore(firstDue time.Time) (tooLate error) {
 	if late := time.Since(firstDue); late >= 0 {
 		return fmt.Errorf("the records were accepted %s after the first due time", late)
 	}
