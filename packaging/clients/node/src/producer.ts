@@ -5,10 +5,10 @@ import {
   isInDoubt,
   responseError,
 } from './errors.js';
-import type { Patience } from './patience.js';
 import type { Encoded } from './record.js';
+import { Retries } from './retries.js';
 import type { Transport } from './transport.js';
-import { nextTurn, now, pause } from './waiting.js';
+import { nextTurn, now } from './waiting.js';
 
 /** What has become of an added job. With `tx` that is not known yet, so no field is set. */
 export interface Added {
@@ -61,8 +61,6 @@ export class Producer {
   readonly #path: string;
   #waiting: Call[] = [];
   #isSending = false;
-  /** When a server last stored or refused a request. */
-  #answeredAt = 0;
 
   constructor(transport: Transport, topic: string) {
     this.#transport = transport;
@@ -79,23 +77,18 @@ export class Producer {
   async #sendAll(): Promise<void> {
     this.#isSending = true;
     let size = RECORDS_MAX;
-    let failures = 0;
-    let patience = this.#transport.patience();
+    const retries = new Retries(this.#transport);
     // The turn lets the callers of the last request join the next one.
     for (await nextTurn(); this.#waiting.length > 0; await nextTurn()) {
-      const [beganAt, limitMs] = [now(), patience.shareMs(this.#deadlineOf(this.#waiting[0]!))];
+      const limitMs = retries.begin(this.#waiting[0]!);
       const { error, failed } = await this.#post(this.#take(size), limitMs);
-      failures = error instanceof UnavailableError ? failures + 1 : 0;
-      if (failures === 0) [this.#answeredAt, patience] = [now(), this.#transport.patience()];
+      if (!(error instanceof UnavailableError)) retries.noteAnswer();
       if (!error) {
         size = Math.min(2 * size, RECORDS_MAX);
       } else if (error instanceof UnavailableError) {
         for (const call of failed) call.isInDoubt ||= isInDoubt(error);
-        this.#waiting.unshift(...failed);
-        patience.noteFailure(beganAt);
-        const waitMs = this.#failLateCalls(failures, error, patience);
-        if (this.#waiting.length === 0) patience = this.#transport.patience();
-        else await this.#backOff(waitMs, error);
+        this.#waiting = retries.failLate([...failed, ...this.#waiting], error);
+        await retries.backOff();
       } else if (error instanceof InvalidError && failed.length > 1) {
         // One invalid job fails its whole request. Halving finds it.
         this.#waiting.unshift(...failed);
@@ -105,11 +98,6 @@ export class Producer {
       }
     }
     this.#isSending = false;
-  }
-
-  /** The wait behind requests that a server has answered does not count. */
-  #deadlineOf(call: Call): number {
-    return Math.max(call.beganAt, this.#answeredAt) + this.#transport.timeoutMs;
   }
 
   /** Removes the calls of the next request. The server refuses a request that repeats an ID. */
@@ -154,21 +142,6 @@ export class Producer {
       else failed.push(call);
     }
     return { error, failed };
-  }
-
-  /** Fails the calls whose time is too short for the next attempt, and returns the pause. */
-  #failLateCalls(failures: number, error: UnavailableError, patience: Patience): number {
-    const waitMs = this.#transport.backoffMs(failures, error);
-    const cutoff = now() + waitMs + patience.leastMs();
-    const hasTime = (call: Call) => this.#deadlineOf(call) >= cutoff;
-    for (const call of this.#waiting) if (!hasTime(call)) call.reject(error);
-    this.#waiting = this.#waiting.filter(hasTime);
-    return waitMs;
-  }
-
-  async #backOff(waitMs: number, error: UnavailableError): Promise<void> {
-    this.#transport.warn(`${error.message}; trying again`);
-    await pause(waitMs);
   }
 }
 

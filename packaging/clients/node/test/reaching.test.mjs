@@ -7,6 +7,7 @@ import http from 'node:http';
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { after, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { promisify } from 'node:util';
 
 import { Client, UnavailableError } from 'chronosdb';
@@ -190,4 +191,30 @@ test('silent brokers share the timeout', async (t) => {
       assert.deepEqual(given.splice(0), limits);
     }
   }
+});
+
+test("a run's request ends at its timeout, also behind another", async (t) => {
+  let time = Math.round(performance.now());
+  /** @type {Promise<number>[]} */
+  const waits = [];
+  const flows = new Client(plain.url, { logger }).workflows('flows');
+  function cancel() {
+    const beganAt = time;
+    waits.push(assert.rejects(flows.cancel('a'), UnavailableError).then(() => time - beganAt));
+  }
+  t.mock.method(performance, 'now', () => time);
+  t.mock.method(Transport.prototype, 'backoffMs', () => 0);
+  t.mock.method(
+    Transport.prototype,
+    'attempt',
+    async (/** @type {{limitMs: number}} */ request) => {
+      await nextTurn();
+      time += request.limitMs;
+      if (waits.length === 1) cancel();
+      throw new UnavailableError('silent');
+    },
+  );
+  cancel();
+  assert.equal(await waits[0], 30_000);
+  assert.equal(await waits[1], 30_000);
 });
