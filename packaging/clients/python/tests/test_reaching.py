@@ -201,6 +201,16 @@ def test_a_proxys_refusal_is_explained(
     assert "secret" not in f"{refusal.value} {invalid.value}"
 
 
+def test_the_login_of_a_secure_proxy_is_not_sent_in_clear(
+    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("https_proxy", f"https://ann:secret@{gateway.address}")
+    gateway.refusal = 407
+    with pytest.raises(ConfigError, match="its login without TLS"):
+        Client(f"https://localhost:{gateway.target}").queue("mails").add(1)
+    assert gateway.heads == []
+
+
 def test_the_timeout_bounds_a_silent_proxy(
     gateway: Gateway, silent_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -42,4 +42,9 @@ def proxy_of(url: str) -> Proxy | None:
         login = f"Proxy-Authorization: Basic {token}\r\n"
     # Like urllib, the client asks for a tunnel without TLS, because ssl cannot nest two sessions.
     is_secure = parts.scheme == "https" and target.scheme == "http"
+    if login and parts.scheme == "https" and not is_secure:
+        raise ConfigError(
+            "https_proxy begins with https://, but a tunnel's request would carry its login "
+            f"without TLS; write http:// to allow that, or add {target.hostname} to no_proxy"
+        )
     return Proxy(host, port or (443 if parts.scheme == "https" else 80), is_secure, login)
