@@ -49,23 +49,28 @@ interface Prisma8Statement {
  */
 export type Transaction = NodePostgres | PostgresJs | Knex | Drizzle | Kysely | Prisma7 | Prisma8;
 
-// The statement inserts only if its transaction has an ID, and otherwise gives it one. So it
-// inserts at its second run at the latest, unless each run is a transaction of its own.
-const INSERT =
-  'INSERT INTO chronos_outbox (queue, record) SELECT $1, r ' +
-  'FROM unnest(string_to_array($2, chr(10))) WITH ORDINALITY AS t(r, n) ' +
-  'WHERE (SELECT CASE WHEN pg_current_xact_id_if_assigned() IS NULL ' +
-  'THEN pg_current_xact_id() IS NULL ELSE true END) ORDER BY n RETURNING 1';
-const RUNS = 2;
+// The first statement inserts if its transaction has written and no earlier call is open. Otherwise
+// it leaves the call's mark, which a commit or any rollback removes. The second needs that mark.
+const STATEMENTS = [
+  "WHEN marks = '' AND pg_current_xact_id_if_assigned() IS NOT NULL THEN true " +
+    "ELSE set_config('chronos.calls', marks || mark, true) IS NULL",
+  'WHEN strpos(marks, mark) > 0 ' +
+    "THEN set_config('chronos.calls', replace(marks, mark, ''), true) IS NOT NULL",
+].map(
+  (condition) =>
+    'INSERT INTO chronos_outbox (queue, record) SELECT $1, r ' +
+    'FROM unnest(string_to_array($2, chr(10))) WITH ORDINALITY AS t(r, n) ' +
+    `WHERE (SELECT CASE ${condition} END FROM (SELECT CAST($3 AS text), ` +
+    "coalesce(current_setting('chronos.calls', true), '')) AS c(mark, marks)) " +
+    'ORDER BY n RETURNING 1',
+);
 const PLACEHOLDER = /\$\d/g;
-const TEMPLATE = Object.assign(INSERT.split(PLACEHOLDER), { raw: INSERT.split(PLACEHOLDER) });
 const UNDEFINED_TABLE = '42P01';
 
-/** Runs the statement once, and reports whether it has inserted the rows. */
-type Run = (values: string[]) => Promise<boolean>;
+/** Reports whether the statement has inserted the rows. */
+type Run = (sql: string, values: string[]) => Promise<boolean>;
 
-/** For each `tx`, the end of its latest call. A later one must not come between that one's runs. */
-const latestCalls = new WeakMap<Transaction, Promise<unknown>>();
+let callCount = 0;
 
 /** Inserts all records or none. The driver's errors pass, because applications retry on some. */
 export async function insert(tx: Transaction, queue: string, records: Encoded[]): Promise<void> {
@@ -73,54 +78,49 @@ export async function insert(tx: Transaction, queue: string, records: Encoded[])
   checkRows(queue, records);
   if (records.length === 0) return;
   // The JSON of a record has no line break.
-  const values = [queue, records.map((record) => record.json).join('\n')];
-  const begin = () => runUntilInserted(run, values);
-  const call = latestCalls.get(tx)?.then(begin, begin) ?? begin();
-  latestCalls.set(tx, call);
+  const values = [queue, records.map((record) => record.json).join('\n'), `(${callCount++})`];
   try {
-    await call;
+    // The first goes to the driver at once, so that it precedes a rollback that follows the call.
+    for (const sql of STATEMENTS) if (await run(sql, values)) return;
   } catch (cause) {
     if (!isTableMissing(cause)) throw cause;
     const advice = 'create it with the SQL that "chronos outbox --schema" prints';
     throw new ConfigError(`the database has no table chronos_outbox; ${advice}`, { cause });
-  } finally {
-    if (latestCalls.get(tx) === call) latestCalls.delete(tx);
   }
-}
-
-async function runUntilInserted(run: Run, values: string[]): Promise<void> {
-  for (let i = 0; i < RUNS; i++) if (await run(values)) return;
   throw new InvalidError(
-    'tx is outside a transaction, so no rollback could undo this call; ' +
+    'tx is outside a transaction, or that has ended during this call, which has added nothing; ' +
       'await the call between BEGIN and COMMIT, or leave tx out',
   );
 }
 
 function runOf(tx: Transaction): Run {
   if (has<NodePostgres>(tx, 'query', 'escapeLiteral')) {
-    return (values) => hasRows(tx.query(INSERT, values));
+    return (sql, values) => hasRows(tx.query(sql, values));
   }
   if (has<PostgresJs>(tx, 'unsafe') && ('savepoint' in tx || 'release' in tx)) {
-    return (values) => hasRows(tx.unsafe(INSERT, values));
+    return (sql, values) => hasRows(tx.unsafe(sql, values));
   }
   if (has<Knex>(tx, 'raw', 'isCompleted')) {
-    return (values) => hasRows(tx.raw(INSERT.replace(PLACEHOLDER, '?'), values));
+    return (sql, values) => hasRows(tx.raw(sql.replace(PLACEHOLDER, '?'), values));
   }
   if (has<Drizzle>(tx, 'execute', 'rollback')) {
-    const wrap = (params: string[]) => ({ toQuery: () => ({ sql: INSERT, params }) });
-    return (values) => hasRows(tx.execute({ getSQL: () => wrap(values) } as never));
+    return (sql, params) =>
+      hasRows(tx.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) } as never));
   }
   if (has<Kysely>(tx, 'executeQuery') && tx.isTransaction) {
-    const query = { kind: 'RawNode', sqlFragments: [INSERT], parameters: [] };
-    const compiled = { sql: INSERT, query, queryId: { queryId: 'chronos_outbox' } };
-    return (parameters) => hasRows(tx.executeQuery({ ...compiled, parameters } as never));
+    return (sql, parameters) => {
+      const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
+      const compiled = { sql, parameters, query, queryId: { queryId: 'chronos_outbox' } };
+      return hasRows(tx.executeQuery(compiled as never));
+    };
   }
   if (has<Prisma7>(tx, '$queryRawUnsafe') && !tx.$connect) {
-    return (values) => hasRows(tx.$queryRawUnsafe(INSERT, ...values));
+    return (sql, values) => hasRows(tx.$queryRawUnsafe(sql, ...values));
   }
   if (has<Prisma8>(tx, 'execute') && has(tx.raw, 'sql') && !tx.runtime) {
-    return async (values) => {
-      const statement = tx.raw.sql(TEMPLATE, ...values).affectedCount();
+    return async (sql, values) => {
+      const template = Object.assign(sql.split(PLACEHOLDER), { raw: sql.split(PLACEHOLDER) });
+      const statement = tx.raw.sql(template, ...values).affectedCount();
       return (await tx.execute(statement.build() as never)).affectedRows > 0;
     };
   }

@@ -25,7 +25,7 @@ const REASON_BYTES_MAX = 4 << 10;
 const RUN_DATA_BYTES_MAX = (1 << 20) - 1024;
 const OPTIONS: Given = { in: 'delay', due: 'at', expire: 'deadline', max_lateness: 'maxLateness' };
 const RECURRING = ['cron', 'every'];
-const CONFLICTS = { delay: ['at'], cron: ['every'], deadline: RECURRING };
+const CONFLICTS = { delay: ['at'], cron: ['every', 'at', 'delay'], deadline: RECURRING };
 const NEEDS = {
   start: ['cron'],
   tz: RECURRING,
@@ -115,6 +115,9 @@ function checkTimes(given: Given): void {
   const advice = 'give a later one, or leave it out';
   if (timeOf('deadline') <= timeOf('at')) {
     throw new InvalidError(`deadline is not after at; ${advice}`);
+  }
+  if (given.jitter && timeOf('deadline') - timeOf('at') < durationMs('jitter', given.jitter)) {
+    throw new InvalidError(`deadline is within the jitter; ${advice}`);
   }
   if (timeOf('until') < timeOf('at')) throw new InvalidError(`until is before at; ${advice}`);
 }

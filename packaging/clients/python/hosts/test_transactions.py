@@ -206,6 +206,30 @@ def test_concurrent_calls_keep_their_order(chronos: Server, directory: str) -> N
     assert forwarded(chronos, directory) == [0, 1, 2]
 
 
+@pytest.mark.parametrize("undone", ["transaction", "savepoint"])
+def test_calls_under_way_at_a_rollback_add_nothing(
+    chronos: Server, directory: str, undone: str
+) -> None:
+    async def fail() -> None:
+        raise LookupError
+
+    async def add() -> None:
+        mails = AsyncClient(chronos.url).queue("mails")
+        async with await psycopg.AsyncConnection.connect(url_of(directory)) as tx:
+            if undone == "savepoint":
+                await tx.execute("SELECT 1")
+            with suppress(LookupError):
+                async with tx.transaction():
+                    calls = [asyncio.create_task(mails.add(n, tx=tx)) for n in range(3)]
+                    await asyncio.gather(*calls, fail())
+            await asyncio.gather(*calls, return_exceptions=True)
+            await mails.add("kept", tx=tx)
+
+    chronos.client.queue("mails").declare(partitions=1)
+    asyncio.run(add())
+    assert forwarded(chronos, directory) == ["kept"]
+
+
 def test_a_pipeline(chronos: Server, directory: str) -> None:
     chronos.client.queue("mails").declare()
     with psycopg.connect(url_of(directory)) as tx, tx.pipeline():

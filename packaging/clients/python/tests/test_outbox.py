@@ -3,6 +3,7 @@
 import json
 import re
 import sqlite3
+import zoneinfo
 from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 from typing import Any, Self
@@ -41,7 +42,7 @@ def test_a_row_has_the_record_of_the_request() -> None:
     mails.cancel("a", idempotency_key="paid", tx=tx)
     assert len(mails.add_many([NewJob(1, delay=timedelta(days=-1)), NewJob(2)], tx=tx)) == 2
     assert mails.add_many([], tx=tx) == []
-    queues, (added, cancelled, many) = zip(*tx.parameters, strict=True)
+    queues, (added, cancelled, many), _ = zip(*tx.parameters, strict=True)
     record = json.loads(added)
     assert record.pop("idempotency_key")
     assert record == {"value": '{"n":7}', "schedule": {"id": "a", "in": "1h30m"}}
@@ -128,6 +129,13 @@ def test_a_row_that_the_server_refuses_is_not_inserted(queue: Queue, server: Ser
     assert tx.parameters == []
 
 
+def test_a_machine_without_the_old_names_of_zones(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(zoneinfo, "ZoneInfo", {"Asia/Kolkata": UTC}.__getitem__)
+    mails.add(1, id="a", cron="@daily", tz="Asia/Calcutta", tx=Connection())
+    with pytest.raises(InvalidError, match="IANA time zone"):
+        mails.add(1, id="a", cron="@daily", tz="+02:00", tx=Connection())
+
+
 def test_the_largest_rows_of_a_run_arrive(server: Server) -> None:
     flows, tx = server.client.workflows("largest"), Connection()
     flows.declare()
@@ -140,5 +148,5 @@ def test_the_largest_rows_of_a_run_arrive(server: Server) -> None:
     flows.signal(name, name, data, idempotency_key="k", tx=tx)
     flows.cancel(name, reason, tx=tx)
     assert len(tx.parameters) == 3
-    for _, row in tx.parameters:
+    for _, row, _ in tx.parameters:
         server.client._state().http.call("queues/largest/records", json.loads(row))

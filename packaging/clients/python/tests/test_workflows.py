@@ -1146,7 +1146,7 @@ def test_with_tx_a_call_inserts_a_row_that_the_server_takes(chronos: Server) -> 
             flows.signal(id, "go", 7, idempotency_key="k", tx=tx)
     flows.cancel("cancelled", tx=tx)
     assert flows.get("r") is None
-    for queue, row in tx.parameters:
+    for queue, row, _ in tx.parameters:
         assert json.loads(row)["idempotency_key"]
         url, headers = (
             f"{chronos.url}/v1/queues/{queue}/records",

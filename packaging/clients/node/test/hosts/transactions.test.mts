@@ -61,11 +61,25 @@ async function play<T extends Transaction>({ begin, savepoint, ended, pool }: Dr
     await assert.rejects(Promise.resolve(undone), /undo$/);
   }
 
+  /** The calls are still under way, as when another part of Promise.all fails. */
+  async function beginAndUndo(within: Within<T>) {
+    let calls: Promise<unknown> | undefined;
+    const undone = within(async (tx) => {
+      calls = Promise.allSettled([1, 2, 3].map(() => mails.add('under way', { tx })));
+      assert.fail('undo');
+    });
+    await assert.rejects(Promise.resolve(undone), /undo$/);
+    await calls;
+  }
+
   await addAndUndo(begin);
+  await beginAndUndo(begin);
   let leaked: T | undefined;
   await begin(async (tx) => {
     leaked = tx;
+    await beginAndUndo(savepoint(tx)); // The transaction has not written yet.
     await addAndUndo(savepoint(tx));
+    await beginAndUndo(savepoint(tx));
     await savepoint(tx)((inner) => mails.add('kept', { tx: inner }));
     await mails.add('paid', { id: 'a', tx });
     const jobs = VALUES.map((data) => ({ data }));
@@ -138,6 +152,44 @@ test('a call that meets the rollback of its transaction inserts nothing', async 
   await tx.query('BEGIN; SELECT pg_current_xact_id()');
   await Promise.all([tx.query('ROLLBACK'), assert.rejects(mails.add(1, { tx }), OUTSIDE)]);
   assert.deepEqual(await forwarded(), []);
+});
+
+test('calls under way at a rollback reach no other transaction', async (t) => {
+  const pool = new pg.Pool({ ...login, max: 1 });
+  t.after(() => pool.end());
+  const db = drizzle(pool);
+  const calls: Promise<unknown>[] = [];
+  async function addAndFail(tx: Transaction) {
+    calls.push(Promise.allSettled([1, 2, 3, 4, 5].map((data) => mails.add(data, { tx }))));
+    throw new Error('undo'); // As if Promise.all had a sixth part, which fails.
+  }
+
+  await Promise.all([
+    assert.rejects(db.transaction(addAndFail), /undo$/),
+    db.transaction(async (tx) => {
+      await Promise.all(calls); // This transaction has the same connection.
+      for (const data of ['first', 'second']) {
+        await assert.rejects(tx.transaction(addAndFail), /undo$/);
+        await mails.add(data, { tx });
+      }
+      await Promise.all(calls);
+    }),
+  ]);
+  assert.deepEqual(await forwarded(), ['first', 'second']);
+});
+
+test('a call does not overtake one that has begun before the first write', async (t) => {
+  const tx = new pg.Client(login);
+  await tx.connect();
+  t.after(() => tx.end());
+  await tx.query('BEGIN');
+  const write = () => tx.query('SELECT pg_current_xact_id()');
+  await Promise.all([mails.add(1, { tx }), write(), mails.add(2, { tx })]);
+  const query = t.mock.method(tx, 'query');
+  await mails.add(3, { tx });
+  assert.equal(query.mock.callCount(), 1);
+  await tx.query('COMMIT');
+  assert.deepEqual(await forwarded(), [1, 2, 3]);
 });
 
 test('Postgres.js', async (t) => {
@@ -214,7 +266,9 @@ test('Prisma 7', async (t) => {
   t.after(() => db.$disconnect());
   await play<Prisma.TransactionClient>({
     begin: (body) => db.$transaction(body, { maxWait: 60_000, timeout: 60_000 }),
-    savepoint: (tx) => (body) => tx.$transaction(body),
+    // Its rollback of a savepoint overtakes any statement under way, unless a query waits for that.
+    savepoint: (tx) => (body) =>
+      tx.$transaction((inner) => body(inner).finally(() => inner.$executeRaw`SELECT 1`)),
     ended: /committed transaction/,
     // @ts-expect-error
     pool: db,

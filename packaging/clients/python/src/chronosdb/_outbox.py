@@ -1,10 +1,9 @@
 """Inserts records into the outbox, through the application's driver or ORM."""
 
-import asyncio
 import contextlib
 import inspect
+import itertools
 import sys
-import weakref
 from collections.abc import Awaitable, Iterator, Sequence
 from typing import Any, Literal, Protocol
 
@@ -12,15 +11,22 @@ from ._errors import InvalidError
 from ._records import Record
 from ._rows import check_rows
 
-# The statement inserts only if its transaction has an ID, and otherwise gives it one. So it inserts
-# at its second run at the latest, unless each run is a transaction of its own.
-_INSERT = (
-    "INSERT INTO chronos_outbox (queue, record) SELECT {queue}, r "
-    "FROM unnest(string_to_array({records}, chr(10))) WITH ORDINALITY AS t(r, n) "
-    "WHERE (SELECT CASE WHEN pg_current_xact_id_if_assigned() IS NULL "
-    "THEN pg_current_xact_id() IS NULL ELSE true END) ORDER BY n RETURNING 1"
+# The first statement inserts if its transaction has written and no earlier call is open. Otherwise
+# it leaves the call's mark, which a commit or any rollback removes. The second needs that mark.
+_CONDITIONS = (
+    "WHEN marks = '' AND pg_current_xact_id_if_assigned() IS NOT NULL THEN true "
+    "ELSE set_config('chronos.calls', marks || mark, true) IS NULL",
+    "WHEN strpos(marks, mark) > 0 "
+    "THEN set_config('chronos.calls', replace(marks, mark, ''), true) IS NOT NULL",
 )
-_RUNS = 2
+_STATEMENTS = [
+    "INSERT INTO chronos_outbox (queue, record) SELECT {}, r "
+    "FROM unnest(string_to_array({}, chr(10))) WITH ORDINALITY AS t(r, n) "
+    f"WHERE (SELECT CASE {condition} END FROM (SELECT CAST({{}} AS text), "
+    "coalesce(current_setting('chronos.calls', true), '')) AS c(mark, marks)) "
+    "ORDER BY n RETURNING 1"
+    for condition in _CONDITIONS
+]
 _UNDEFINED_TABLE = "42P01"
 _KNOWN = (
     "give a PostgreSQL connection of Django, psycopg or asyncpg, or a Session or a Connection of "
@@ -28,12 +34,12 @@ _KNOWN = (
 )
 _NEEDS_ASYNC_CLIENT = "tx is async; use it with AsyncClient"
 _NO_TRANSACTION = (
-    "tx is in autocommit mode and outside a transaction, so no rollback could undo this call; "
-    "begin one, as with connection.transaction() or Django's transaction.atomic(), or leave tx out"
+    "tx is outside a transaction, or that has ended during this call, which has added nothing; "
+    "make the whole call inside one, as in connection.transaction() or Django's "
+    "transaction.atomic(), or leave tx out"
 )
 
-# By the identity of a `tx` with calls under way. A later call must not come between one's two runs.
-_locks = weakref.WeakValueDictionary[int, asyncio.Lock]()
+_call_numbers = itertools.count()
 
 
 class _Connection(Protocol):
@@ -66,22 +72,22 @@ def insert(tx: Transaction, queue: str, records: Sequence[Record]) -> None:
     if kind == "asyncpg" or inspect.iscoroutinefunction(getattr(tx, "execute", None)):
         raise InvalidError(_NEEDS_ASYNC_CLIENT)
     with _explaining():
-        if not any(_run(kind, tx, values) for _ in range(_RUNS)):
+        if not any(_run(kind, tx, statement, values) for statement in _STATEMENTS):
             raise InvalidError(_NO_TRANSACTION)
 
 
 async def insert_async(tx: AsyncTransaction, queue: str, records: Sequence[Record]) -> None:
     """Takes a blocking `tx` too."""
     kind, values = _kind_of(tx), _values_of(queue, records)
-    async with _locks.setdefault(id(tx), asyncio.Lock()):
-        with _explaining():
-            for _ in range(_RUNS):
-                if await _run_async(kind, tx, values):
-                    return
+    with _explaining():
+        for statement in _STATEMENTS:
+            if await _run_async(kind, tx, statement, values):
+                return
     raise InvalidError(_NO_TRANSACTION)
 
 
 type _Kind = Literal["dbapi", "asyncpg", "sqlalchemy"]
+type _Values = tuple[str, str, str]  # the queue, the records and the mark
 
 
 def _kind_of(tx: object) -> _Kind:
@@ -103,36 +109,37 @@ def _kind_of(tx: object) -> _Kind:
     raise InvalidError(f"tx has the type {type(tx).__name__}; {_KNOWN}")
 
 
-def _values_of(queue: str, records: Sequence[Record]) -> tuple[str, str]:
+def _values_of(queue: str, records: Sequence[Record]) -> _Values:
     check_rows(queue, records)
-    return queue, b"\n".join(record.body for record in records).decode()  # JSON has no line break.
+    lines = b"\n".join(record.body for record in records).decode()  # JSON has no line break.
+    return queue, lines, f"({next(_call_numbers)})"
 
 
-def _run(kind: _Kind, tx: Any, values: tuple[str, str]) -> bool:
-    """Runs the statement once, and reports whether it has inserted the rows."""
+def _run(kind: _Kind, tx: Any, statement: str, values: _Values) -> bool:
+    """Reports whether the statement has inserted the rows."""
     if kind == "sqlalchemy":
-        return bool(_execute_in_sqlalchemy(tx, values).all())
+        return bool(_execute_in_sqlalchemy(tx, statement, values).all())
     with contextlib.closing(tx.cursor()) as cursor:
-        cursor.execute(_INSERT.format(queue="%s", records="%s"), values)
+        cursor.execute(statement.format("%s", "%s", "%s"), values)
         return bool(cursor.fetchall())
 
 
-async def _run_async(kind: _Kind, tx: Any, values: tuple[str, str]) -> bool:
+async def _run_async(kind: _Kind, tx: Any, statement: str, values: _Values) -> bool:
     if kind == "sqlalchemy":
-        return bool((await _finished(_execute_in_sqlalchemy(tx, values))).all())
+        return bool((await _finished(_execute_in_sqlalchemy(tx, statement, values))).all())
     if kind == "asyncpg":
-        return bool(await tx.fetch(_INSERT.format(queue="$1", records="$2"), *values))
+        return bool(await tx.fetch(statement.format("$1", "$2", "$3"), *values))
     cursor = tx.cursor()
     try:
-        await _finished(cursor.execute(_INSERT.format(queue="%s", records="%s"), values))
+        await _finished(cursor.execute(statement.format("%s", "%s", "%s"), values))
         return bool(await _finished(cursor.fetchall()))
     finally:
         await _finished(cursor.close())
 
 
-def _execute_in_sqlalchemy(tx: Any, values: tuple[str, str]) -> Any:
-    text = sys.modules["sqlalchemy"].text(_INSERT.format(queue=":queue", records=":records"))
-    return tx.execute(text, dict(zip(("queue", "records"), values, strict=True)))
+def _execute_in_sqlalchemy(tx: Any, statement: str, values: _Values) -> Any:
+    text = sys.modules["sqlalchemy"].text(statement.format(":queue", ":records", ":mark"))
+    return tx.execute(text, dict(zip(("queue", "records", "mark"), values, strict=True)))
 
 
 async def _finished(result: Any) -> Any:

@@ -8,7 +8,7 @@ import json
 import re
 import zoneinfo
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from ._errors import InvalidError
 from ._records import Json, Record, milliseconds_of
@@ -20,13 +20,15 @@ _HEADERS_MAX = 100
 _REASON_BYTES_MAX = 4 << 10
 _RUN_DATA_BYTES_MAX = (1 << 20) - 1024  # A record of 1 MiB also holds the run's ID and the headers.
 _OPTIONS = {"in": "delay", "due": "at", "expire": "deadline"}  # by their fields
-_CONFLICTS = ("delay", "at"), ("cron", "every"), ("deadline", "cron"), ("deadline", "every")
+_CONFLICTS = {"delay": ("at",), "cron": ("every", "at", "delay"), "deadline": ("cron", "every")}
 _NEEDS = {
     "start": ("cron",),
     **dict.fromkeys(("tz", "count", "until", "overlap", "max_lateness"), ("cron", "every")),
 }
 _DURATION_MS_MIN = {"every": 100, "max_lateness": 1000}
 _DAY_MS = 86_400_000
+_ZONE_NAME = re.compile(r"[A-Z][A-Za-z0-9/_+-]*")
+_OLD_ZONE = "Asia/Calcutta"
 _CRON_NUMBER_MAX = 59, 59, 23, 31, 12, 7  # from the second to the day of the week
 
 
@@ -77,9 +79,10 @@ def _check_headers(fields: Json) -> None:
 
 
 def _check_combination(given: Json) -> None:
-    for one, other in _CONFLICTS:
-        if one in given and other in given:
-            raise InvalidError(f"a job has both {one} and {other}; give one of them")
+    for one, others in _CONFLICTS.items():
+        for other in others:
+            if one in given and other in given:
+                raise InvalidError(f"a job has both {one} and {other}; give one of them")
     for name, needed in _NEEDS.items():
         if name in given and given.keys().isdisjoint(needed):
             raise InvalidError(f"{name} needs {' or '.join(needed)}; add that, or leave {name} out")
@@ -96,6 +99,10 @@ def _check_times(given: Json) -> None:
     }
     if {"at", "deadline"} <= times.keys() and times["deadline"] <= times["at"]:
         raise InvalidError("deadline is not after at; give a later one, or leave it out")
+    if {"at", "deadline"} <= times.keys() and "jitter" in given:
+        jitter = timedelta(milliseconds=milliseconds_of("jitter", given["jitter"]))
+        if times["deadline"] - times["at"] < jitter:
+            raise InvalidError("deadline is within the jitter; give a later one, or leave it out")
     if {"at", "until"} <= times.keys() and times["until"] < times["at"]:
         raise InvalidError("until is before at; give a later one, or leave it out")
 
@@ -114,10 +121,16 @@ def _check_cron(cron: object) -> None:
             raise InvalidError(f"cron has the field {field:.60}, whose numbers end at {most}")
 
 
-def _check_zone(name: str) -> None:
+def _check_zone(name: object) -> None:
+    # The server has its own zones. A container may have none, or lack the old names of some.
+    is_name = isinstance(name, str) and _ZONE_NAME.fullmatch(name)
+    if not is_name or (_is_zone(_OLD_ZONE) and not _is_zone(str(name))):
+        raise InvalidError(f'tz is {name!r:.60}; give an IANA time zone, such as "Europe/Berlin"')
+
+
+def _is_zone(name: str) -> bool:
     try:
         zoneinfo.ZoneInfo(name)
-    except LookupError, ValueError, TypeError, OSError:
-        if zoneinfo.available_timezones():  # A small container may have none.
-            advice = 'give an IANA time zone, such as "Europe/Berlin"'
-            raise InvalidError(f"tz is {name!r:.60}; {advice}") from None
+    except LookupError, ValueError, OSError:
+        return False
+    return True
