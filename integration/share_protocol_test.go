@@ -148,7 +148,7 @@ func TestShareRequestsAreRefused(t *testing.T) {
 // once, long before their locks expire.
 func TestShareSessionEnds(t *testing.T) {
 	harness.Parallel(t)
-	accept := ackRange(0, 1, ackAccept)
+	s, accept := harness.Start(t, harness.Options{Args: []string{allowLongLocks}}), ackRange(0, 1, ackAccept)
 	for name, end := range map[string]func(a *rawMember){
 		"by an acknowledgement": func(a *rawMember) {
 			a.session = -1
@@ -165,7 +165,7 @@ func TestShareSessionEnds(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := twoOwners(t, sharedAddr(t))
+			a, b := twoOwners(t, s.Addr(), strings.Split(longLock, "=")...)
 			a.expect("the rest", b.acquire(5), "10-14#1")
 			a.expect("accept all, so that the next fetch may wait long", b.ack(ackRange(5, 14, ackAccept)), "ok")
 			b.send(b.waitingFetch(100))

@@ -224,7 +224,7 @@ func (m *rawMember) fetch(records int32, acks ...rawAck) *kmsg.ShareFetchRequest
 	}
 }
 
-// waitingFetch builds a ShareFetch that waits up to ten seconds for a record.
+// waitingFetch builds a ShareFetch that waits for a record, for longer than the default lock lasts.
 func (m *rawMember) waitingFetch(records int32) *kmsg.ShareFetchRequest {
 	r := m.fetch(records)
 	r.MinBytes, r.MaxWaitMillis = 1, patienceMs

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/support/harness"
@@ -144,7 +145,7 @@ func (s site) cycle(value string) (receipts []string) {
 // awaitPolls waits until each broker has a poll, or has none. It gives up before a poll ends by itself.
 func (s site) awaitPolls(hasSome bool) {
 	s.Helper()
-	s.must(harness.Eventually(testenv.Patience, func() error {
+	s.must(harness.Eventually(30*time.Second, func() error {
 		for i, b := range s.cluster.Brokers {
 			if used := b.Metrics()[`chronos_limit_used_ratio{limit="http_polls"}`]; used > 0 != hasSome {
 				return fmt.Errorf("broker %d uses %v of its polls", i+1, used)
