@@ -78,7 +78,7 @@ profile: build ## profile the server in one benchmark row, as ROW='sync produce'
 	$(go) run ./integration/bench -bin bin/chronos -profile bin/perf.data -only '$(ROW)' $(ARGS)
 
 start: ## time starts over 20 GB of log in 200 partitions; needs 25 GB of disk
-	$(go) test ./integration -count=1 -timeout 30m -v -run TestStartServes -start.mib 20480 $(ARGS)
+	$(go) test ./integration -count=1 -timeout 30m -v -run TestMeasuredStartServes -start.mib 20480 $(ARGS)
 
 chain: ## copy 100,000 records through three topics while the server is killed ten times
 	$(go) test ./integration -count=1 -timeout 30m -v -run TestChain \

@@ -77,10 +77,16 @@ func readTree(table []step) (tree, error) {
 		}
 		t.sums[file] = fmt.Sprintf("%t %x", info.Mode()&0o100 != 0, sha256.Sum256(content))
 	}
-	// A missing language fails the steps that need it.
+	// A missing language fails the steps that need it. A shallow clone skips the tests of releases.
 	t.tools, err = output("sh", "-c",
-		"go version; node --version; python3 --version; java --version; true")
+		"go version; node --version; python3 --version; java --version; git rev-parse --is-shallow-repository")
 	return t, err
+}
+
+// readText returns the content of a file that readTree has read.
+func readText(file string) string {
+	text, _ := os.ReadFile(file) // If it has gone since, it has no tests.
+	return string(text)
 }
 
 // changedFiles returns the files that differ from the commit CI_BASE. The default is the upstream

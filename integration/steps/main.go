@@ -33,19 +33,25 @@ func main() {
 }
 
 // runRecorded is .ci/run. It runs the named steps, and those of the named tiers that have not
-// passed with their present inputs.
+// passed with their present inputs. Only the gate uses Go's cached results.
 func runRecorded(ctx context.Context, words []string) error {
 	t, err := readTree(table)
 	if err != nil {
 		return err
 	}
+	table, wanted, isGate := table, words, len(words) == 0
+	if isGate {
+		changed := changedFiles()
+		wanted = append(startedSteps(table, changed), string(gate))
+		if s := changedTests(t, changed, readText); len(s.commands) > 0 {
+			table = append(slices.Clone(table), s)
+		}
+	} else if err := os.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -count=1"); err != nil {
+		return err
+	}
 	p := passes{filepath.Join(toolsDir(), "passed-steps"), t.hashes(table)}
 	if slices.Equal(words, []string{"list"}) {
 		return p.list(os.Stdout, table)
-	}
-	wanted, isGate := words, len(words) == 0
-	if isGate {
-		wanted = append(startedSteps(table, changedFiles()), string(gate))
 	}
 	steps, err := choose(table, wanted)
 	if err != nil {

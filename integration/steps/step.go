@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -87,6 +88,32 @@ func startedSteps(table []step, changed []string) (names []string) {
 		}
 	}
 	return names
+}
+
+var testFunction = regexp.MustCompile(`(?m)^func (Test\w*)\(\w+ \*testing\.T\)`)
+
+// changedTests returns a step of the gate with the full counts of the tests in the changed files
+// of the product, because make test skips the long ones. It has no command if there are none.
+func changedTests(t tree, changed []string, read func(file string) string) step {
+	var dirs, names []string
+	unitTested := t.tested(command{packages: product})
+	for _, file := range changed {
+		dir, p := path.Dir(file), t.packages[path.Dir(file)]
+		isBuilt := slices.Contains(slices.Concat(p.TestGoFiles, p.XTestGoFiles), path.Base(file))
+		if !isBuilt || !slices.Contains(unitTested, dir) {
+			continue
+		}
+		for _, match := range testFunction.FindAllStringSubmatch(read(file), -1) {
+			if !strings.HasPrefix(match[1], strings.TrimPrefix(measured, "^")) {
+				dirs, names = append(dirs, dir), append(names, match[1])
+			}
+		}
+	}
+	s := step{name: "changed_tests", tier: gate, reads: unitFiles}
+	if len(names) > 0 {
+		s.commands = []command{test(strings.Join(dirs, " "), run("^("+strings.Join(names, "|")+")$"))}
+	}
+	return s
 }
 
 // ranATest reports whether the output of go test has a package in which a test has run.

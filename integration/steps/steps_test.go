@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -74,6 +75,25 @@ func TestAChangeVoidsTheStepsThatHaveItAsAnInput(t *testing.T) {
 	}
 	if got := voided(before, sampleTree().hashes(edited)); got != "low" {
 		t.Errorf("a changed row voids %q, want only its own step", got)
+	}
+}
+
+func TestTheGateRunsTheFullCountsOfChangedTests(t *testing.T) {
+	files := goPackage{TestGoFiles: []string{"a_test.go", "helpers_test.go"}}
+	all := tree{packages: map[string]goPackage{"log": files, "timer": files, "integration": files}}
+	read := func(file string) string {
+		if strings.HasSuffix(file, "helpers_test.go") {
+			return "func TestMain(m *testing.M) {}\nfunc TestMeasuredB(t *testing.T) {}\n"
+		}
+		return "func TestA(t *testing.T) {}\n"
+	}
+	others := []string{"log/a.go", "log/other_tag_test.go", "timer/helpers_test.go", "integration/a_test.go"}
+	if got := changedTests(all, others, read).commands; len(got) > 0 {
+		t.Errorf("files without such tests give %+v", got)
+	}
+	got := changedTests(all, append(others, "log/a_test.go"), read).commands
+	if want := []command{test("log", run("^(TestA)$"))}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 

@@ -9,9 +9,10 @@ import (
 const (
 	measured = `^TestMeasured`
 	manual   = `^Test(Manual|Reference$)`
-	rules    = `^Test(Tidy|Architecture|ManualNamesOnlyKnownVariables$)`
+	rules    = `^Test(Tidy|Architecture|VariablesOfTheProject)`
 	// These tests are too slow for -short, but they are written for the race detector.
-	stress = `^Test(CommitPathStress|ReadsDuringCloseUnused|ConcurrentConsumersGetTheLog|RunningMembers|WatcherMissesNothing|OffsetsWhileRecordsAreDeleted|FetchStateIsConsistent|SharingUnderLoad)$`
+	stress     = `^Test(CommitPathStress|ReadsDuringCloseUnused|ConcurrentConsumersGetTheLog|RunningMembers|WatcherMissesNothing|OffsetsWhileRecordsAreDeleted|FetchStateIsConsistent|SharingUnderLoad)$`
+	alertRules = `^TestAlertRules$`
 	// The gate has these of the tests of upgrades.
 	gateUpgrades = `^Test(Old|RollingUpgrade$)`
 )
@@ -32,6 +33,7 @@ const (
 	javaClients   = `integration/java/(pom\.xml|src/)`
 	apacheKafka   = `integration/support/apachekafka/`
 	distribution  = `packaging/([^/]+$|image/|helm/)|Dockerfile|\.dockerignore|LICENSE`
+	alertFiles    = `packaging/prometheus-alerts\.yaml|integration/(testdata/alert_cases|monitoring_test)`
 	browserTests  = `integration/console/|\.ci/console`
 )
 
@@ -49,7 +51,7 @@ var table = []step{
 	{
 		name: "servers", tier: gate, server: true, programs: seaweedFS,
 		reads:    `packaging/[^/]+\.(service|timer|json|yaml)$|cmd/chronos/testdata/.*\.zst$`,
-		commands: []command{test("integration "+seaweed, skip(rules, manual))},
+		commands: []command{test("integration "+seaweed, skip(rules, manual, alertRules))},
 	},
 	{
 		name: "simulations", tier: gate,
@@ -92,9 +94,9 @@ var table = []step{
 	},
 	{
 		name: "manual", tier: gate, server: true,
-		reads: `docs/|README\.md|integration/chronostest/example_test\.go`,
+		reads: `docs/|README\.md|CONTRIBUTING\.md|integration/chronostest/example_test\.go`,
 		commands: []command{
-			test("integration cmd/chronos cmd/chronos/server/config", run(manual), skip(rules)),
+			test("integration cmd/chronos cmd/chronos/server/config", run(manual)),
 		},
 	},
 	{
@@ -152,7 +154,7 @@ var table = []step{
 		},
 	},
 	{
-		name: "clients", tier: nightly, server: true,
+		name: "clients", tier: nightly, server: true, isAlone: true,
 		reads:     libraries + "|" + javaClients + `|integration/clients/|docs/examples/(python|node)/`,
 		startedBy: `integration/(faults|shareclients|clients|java)/`,
 		commands: []command{
@@ -162,7 +164,7 @@ var table = []step{
 	},
 	{
 		name: "all_upgrades", tier: nightly, server: true,
-		startedBy: `integration/(upgrades|wireformat)/|.*/FORMAT\.md$|replication/metadata/level\.go`,
+		startedBy: `integration/(upgrades|wireformat)/|.*/FORMAT\.md$|replication/(metadata/level|cluster/raise)`,
 		commands: []command{
 			test("integration/upgrades", skip(gateUpgrades, `^TestReleasedReminders`)),
 		},
@@ -221,6 +223,10 @@ var table = []step{
 		commands:  []command{test("integration/console")},
 	},
 	{
+		name: "alerts", tier: nightly, reads: alertFiles, startedBy: alertFiles,
+		commands: []command{test("integration", run(alertRules))},
+	},
+	{
 		name: "seeds", tier: nightly, programs: seaweedFS, reads: goFiles + `|.*/testdata/`,
 		commands: []command{{
 			script: `go run ./integration/reseed -for 5m "$@"`, packages: product + " integration/...",
@@ -229,7 +235,8 @@ var table = []step{
 	{
 		name: "limits", tier: nightly, server: true, isAlone: true,
 		commands: []command{
-			test("integration cmd/chronos", run(measured), []string{"-skip=", "-p=1"}, withoutAssertions),
+			test("integration integration/chronostest cmd/chronos kafkaproto",
+				run(measured), []string{"-skip=", "-p=1"}, withoutAssertions),
 		},
 	},
 	suite("noisyclients", step{

@@ -44,10 +44,7 @@ func selector(c command) func(name string) bool {
 	return func(name string) bool { return c.script == "" && run.MatchString(name) && !skip.MatchString(name) }
 }
 
-var (
-	testFunction = regexp.MustCompile(`^(Test\w*)\(\w+ \*testing\.T\)`)
-	pathLiteral  = regexp.MustCompile(`"([\w./@-]+\.\w+)"`)
-)
+var pathLiteral = regexp.MustCompile(`"([\w./@-]+\.\w+)"`)
 
 // namedFiles returns the files of the repository that the strings in a package's code name.
 func namedFiles(all tree, dir, code string) (files []string) {
@@ -80,7 +77,7 @@ func TestTableRunsEveryTestAndKnowsTheFilesThatItNames(t *testing.T) {
 		}
 		for code := range strings.SplitSeq(read(t, file), "\nfunc ") {
 			// Any test of the package may use the code outside the tests.
-			test, running := testFunction.FindStringSubmatch(code), slices.Clone(uses[dir])
+			test, running := testFunction.FindStringSubmatch("func "+code), slices.Clone(uses[dir])
 			running = slices.DeleteFunc(running, func(u use) bool { return test != nil && !u.selects(test[1]) })
 			if len(running) == 0 {
 				t.Errorf("no step runs %.60q in %s; add it to %s/table.go", code, file, driver)
