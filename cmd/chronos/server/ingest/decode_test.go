@@ -145,7 +145,28 @@ var invalidBodies = map[string]string{
 	`{"value":1,"headers":{"chronos-shedule-delay":"1s"}}`:     "is not a known header",
 	`{"records":[{"value":1},{"value":1,"schedule":{"a":1}}]}`: `unknown field "records[1].schedule.a"`,
 
-	`{"records":[{"value":1,"schedule":{"id":"a","in":"1h"}},{"schedule":{"cancel":"a"}}]}`: "records[1]: records[0] has",
+	`{"records":[{"value":1,"schedule":{"id":"a"}},{"key":"","schedule":{"cancel":"a"}}]}`:            "records[1]: records[0] has",
+	`{"records":[{"value":1,"schedule":{"id":"a"}},{"value":1,"partition":0,"schedule":{"id":"a"}}]}`: "another key or partition",
+	`{"records":[{"schedule":{"cancel":"a"}},{"value":1,"schedule":{"id":"a","every":"1h"}}]}`:        "one of them recurs",
+	`{"records":[{"value":1,"schedule":{"id":"a","every":"1h"}},{"schedule":{"cancel":"a"}}]}`:        "one of them recurs",
+}
+
+func TestRecordsWithOneIDShareAPartition(t *testing.T) {
+	const cancel = `{"schedule":{"cancel":"a"}}`
+	for _, fields := range []string{``, `"key":"b",`, `"key":"c",`, `"key":"d",`, `"partition":1,`, `"partition":3,`} {
+		add := `{` + fields + `"value":1,"schedule":{"id":"a","in":"1h"}}`
+		alone, err := testTarget(t, nil).decodeAndPlan(add)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body := `{"records":[` + strings.Join([]string{cancel, cancel, add, add, cancel, add}, ",") + `]}`
+		parcels, err := testTarget(t, nil).decodeAndPlan(body)
+		for index := range alone {
+			if err != nil || len(parcels[index]) != 1 || fmt.Sprint(parcels[index][0].records) != "[0 1 2 3 4 5]" {
+				t.Errorf("%s gives %v, %v; want all in partition %d", body, parcels, err, index)
+			}
+		}
+	}
 }
 
 func TestInvalidBodies(t *testing.T) {

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 
@@ -28,11 +29,40 @@ type parcel struct {
 	records []int // the indexes of its records in the request
 }
 
+// route is the partition of all records of a request with one schedule ID. Partitions append
+// concurrently, so operations on an ID have an order only within one.
+type route struct {
+	guide     *Record // the record that has chosen the partition
+	partition int32
+}
+
+// join adds a further record to a route. Its rule depends neither on hashes nor on the topic's
+// state, so a request that is valid once is always valid.
+func (t *target) join(to *route, r *Record) error {
+	// A cancellation has the same effect in every partition.
+	follows := func(r *Record) bool {
+		return r.Key == nil && r.Partition == anyPartition && record.NameOf(r.Headers).Cancels
+	}
+	hasSameKey := (r.Key == nil) == (to.guide.Key == nil) && bytes.Equal(r.Key, to.guide.Key)
+	switch {
+	case record.NameOf(r.Headers).Recurs, record.NameOf(to.guide.Headers).Recurs:
+		return r.errorf(ErrInvalid, "%s has the same schedule ID, and one of them recurs; send them in "+
+			"separate requests", to.guide.name)
+	case follows(r):
+	case follows(to.guide):
+		*to = route{guide: r, partition: t.partitionOf(r)}
+	case !hasSameKey, r.Partition != to.guide.Partition:
+		return r.errorf(ErrInvalid, "%s has the same schedule ID, but another key or partition; send "+
+			"them in separate requests", to.guide.name)
+	}
+	return nil
+}
+
 // plan validates all records as the leaders will, and returns the batches of each partition in
 // order.
 func (t *target) plan(records []Record) (map[int32][]parcel, error) {
-	indexes, sizes := map[int32][]int{}, make([]int, len(records))
-	scheduleIDs := map[string]*Record{}
+	sizes, routes := make([]int, len(records)), make([]*route, len(records))
+	byID := map[string]*route{}
 	for i := range records {
 		r := &records[i]
 		alone, err := t.build(records, []int{i})
@@ -43,15 +73,22 @@ func (t *target) plan(records []Record) (map[int32][]parcel, error) {
 		if err != nil {
 			return nil, err
 		}
-		// Partitions append concurrently, so two operations on one ID would have no order.
-		if id := cmp.Or(string(control.ID), string(control.Cancel)); scheduleIDs[id] != nil {
-			return nil, r.errorf(ErrInvalid, "%s has the same schedule ID; send them in separate requests",
-				scheduleIDs[id].name)
-		} else if id != "" {
-			scheduleIDs[id] = r
+		sizes[i] = len(alone)
+		if id := cmp.Or(string(control.ID), string(control.Cancel)); id != "" {
+			if byID[id] == nil {
+				byID[id] = &route{guide: r, partition: t.partitionOf(r)}
+			} else if err := t.join(byID[id], r); err != nil {
+				return nil, err
+			}
+			routes[i] = byID[id]
 		}
-		p := t.partitionOf(r)
-		indexes[p], sizes[i] = append(indexes[p], i), len(alone)
+	}
+	indexes := map[int32][]int{}
+	for i, shared := range routes {
+		if shared == nil {
+			shared = &route{partition: t.partitionOf(&records[i])}
+		}
+		indexes[shared.partition] = append(indexes[shared.partition], i)
 	}
 	parcels := map[int32][]parcel{}
 	for p, rest := range indexes {
