@@ -13,18 +13,18 @@ var buildingReleased sync.Mutex
 
 // BuildReleased returns the path of a released server. It keeps the binary in the user's cache
 // directory, because the build takes longer than the test.
-func BuildReleased(t *testing.T, commit string) string {
+func BuildReleased(tb testing.TB, commit string) string {
 	buildingReleased.Lock()
 	defer buildingReleased.Unlock()
 	must := func(err error) {
-		t.Helper()
+		tb.Helper()
 		if err != nil {
-			t.Fatal(err)
+			tb.Fatal(err)
 		}
 	}
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		cache = t.TempDir()
+		cache = tb.TempDir()
 	}
 	path := filepath.Join(cache, "chronosdb-tools", "chronos-"+commit[:7])
 	if _, err := os.Stat(path); err == nil {
@@ -32,9 +32,9 @@ func BuildReleased(t *testing.T, commit string) string {
 	}
 	root, err := ModuleRoot()
 	must(err)
-	dir, draft := t.TempDir(), fmt.Sprint(path, ".", os.Getpid())
+	dir, draft := tb.TempDir(), fmt.Sprint(path, ".", os.Getpid())
 	run := func(in, program string, args ...string) error {
-		cmd := exec.CommandContext(t.Context(), program, args...)
+		cmd := exec.CommandContext(tb.Context(), program, args...)
 		cmd.Dir, cmd.Env = in, append(os.Environ(), "GOWORK=off")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%s: %w: %s", cmd, err, out)
@@ -43,7 +43,7 @@ func BuildReleased(t *testing.T, commit string) string {
 	}
 	source := filepath.Join(dir, "source.tar")
 	if err := run(root, "git", "archive", "--output", source, commit); err != nil {
-		Skip(t, "this needs Git and a clone with its full history: %v", err)
+		Skip(tb, "this needs Git and a clone with its full history: %v", err)
 	}
 	must(run(dir, "tar", "-xf", "source.tar"))
 	must(run(dir, "go", "build", "-ldflags=-w", "-o", draft, "./cmd/chronos"))

@@ -1,2 +1,3 @@
-// Package postgres runs Debian's PostgreSQL for tests, in a temporary directory.
+// Package postgres runs PostgreSQL for tests, in a temporary directory: Debian's or the newest,
+// with TLS, a standby or PgBouncer.
 package postgres

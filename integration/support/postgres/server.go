@@ -20,62 +20,118 @@ import (
 // PasswordUser is the only user that needs a password. A test has to create it.
 const PasswordUser = "forwarder"
 
+// newestEnv names the directory that .ci/postgres prints.
+const newestEnv = "CHRONOS_TEST_POSTGRES"
+
 // Server has the superuser postgres and the database shop. It keeps its data and its address across
-// restarts. Only the test's goroutine may call Up and Kill.
+// restarts. Only the test's goroutine may call its methods.
 type Server struct {
 	Bin        string // the directory of the programs
 	Host, Port string
 
 	tb      testing.TB
-	command []string
+	dir     string
+	flags   []string
 	process *harness.Process // nil while it is down
 }
 
-// Start starts a server with further flags, and stops it when the test ends.
+// Start starts Debian's server with further flags, and stops it when the test ends.
 func Start(tb testing.TB, flags ...string) *Server {
 	tb.Helper()
 	servers, err := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if err != nil || len(servers) == 0 {
 		harness.Missing(tb, "PostgreSQL is not installed (Debian: apt-get install postgresql)")
 	}
-	s := &Server{tb: tb, Bin: filepath.Dir(slices.Max(servers))}
-	addr, err := harness.FreeAddr()
-	s.must(err)
-	s.Host, s.Port, err = net.SplitHostPort(addr)
-	s.must(err)
+	return prepare(tb, filepath.Dir(slices.Max(servers)), flags).create()
+}
 
-	dir, err := os.MkdirTemp("", "postgres") //nolint:usetesting // another user cannot enter TempDir
-	s.must(err)
-	tb.Cleanup(func() { s.must(os.RemoveAll(dir)) })
-	var asUser []string
-	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root.
-		s.must(run("chown", "nobody", dir))
-		asUser = []string{"setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", "--pdeathsig=keep"}
+// StartNewest is like Start, for the newest PostgreSQL.
+func StartNewest(tb testing.TB, flags ...string) *Server {
+	tb.Helper()
+	bin := os.Getenv(newestEnv)
+	if bin == "" {
+		harness.Missing(tb, "the newest PostgreSQL is missing; export %s=$(.ci/postgres)", newestEnv)
 	}
-	s.must(run(append(asUser, s.Bin+"/initdb", "-D", dir, "--username=postgres", "--auth=trust",
+	return prepare(tb, bin, flags).create()
+}
+
+// prepare gives a server its address and an empty directory.
+func prepare(tb testing.TB, bin string, flags []string) *Server {
+	tb.Helper()
+	s := &Server{tb: tb, Bin: bin, flags: flags}
+	s.Host, s.Port = s.freeAddr()
+	var err error
+	s.dir, err = os.MkdirTemp("", "postgres") //nolint:usetesting // another user cannot enter TempDir
+	s.must(err)
+	tb.Cleanup(func() { s.must(os.RemoveAll(s.dir)) })
+	s.giveAway(s.dir)
+	return s
+}
+
+func (s *Server) create() *Server {
+	s.tb.Helper()
+	s.must(run(asUser(s.Bin+"/initdb", "-D", s.dir, "--username=postgres", "--auth=trust",
 		"--no-sync", "--encoding=UTF8")...))
-	rules := "host all " + PasswordUser + " samehost scram-sha-256\nhost all,replication all samehost trust\n"
-	s.must(os.WriteFile(filepath.Join(dir, "pg_hba.conf"), []byte(rules), 0o600))
-	// The time zone is not UTC, so that a time that loses its offset is wrong by hours.
-	s.command = slices.Concat(asUser, []string{
-		s.Bin + "/postgres", "-D", dir, "-h", s.Host, "-p", s.Port, "-k", "", "--timezone=Asia/Kolkata",
-	}, flags)
-	tb.Cleanup(s.stop)
+	s.write("pg_hba.conf", "host all "+PasswordUser+" samehost scram-sha-256\n"+trustRule)
+	s.tb.Cleanup(s.stop)
 	s.Up()
 	s.must(run(s.Bin+"/createdb", "-h", s.Host, "-p", s.Port, "-U", "postgres", "shop"))
 	return s
 }
 
+const trustRule = "host all,replication all samehost trust\n"
+
+func (s *Server) freeAddr() (host, port string) {
+	s.tb.Helper()
+	addr, err := harness.FreeAddr()
+	s.must(err)
+	host, port, err = net.SplitHostPort(addr)
+	s.must(err)
+	return host, port
+}
+
+// asUser runs a command as the owner of the data. PostgreSQL refuses to run as root.
+func asUser(command ...string) []string {
+	if os.Geteuid() != 0 {
+		return command
+	}
+	return append([]string{
+		"setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", "--pdeathsig=keep",
+	}, command...)
+}
+
+func (s *Server) giveAway(path string) {
+	s.tb.Helper()
+	if os.Geteuid() == 0 {
+		s.must(run("chown", "nobody", path))
+	}
+}
+
+// write puts a file into the data directory, and returns its path.
+func (s *Server) write(name, text string) string {
+	s.tb.Helper()
+	path := filepath.Join(s.dir, name)
+	s.must(os.WriteFile(path, []byte(text), 0o600))
+	s.giveAway(path)
+	return path
+}
+
+// Addr returns the server's host and port.
+func (s *Server) Addr() string { return net.JoinHostPort(s.Host, s.Port) }
+
 // URL returns the URL of the database shop for USER or USER:PASSWORD.
 func (s *Server) URL(user string) string {
-	return "postgres://" + user + "@" + net.JoinHostPort(s.Host, s.Port) + "/shop"
+	return "postgres://" + user + "@" + s.Addr() + "/shop"
 }
 
 // Up starts the server, which must be down, and waits until it accepts connections.
 func (s *Server) Up() {
 	s.tb.Helper()
+	// The time zone is not UTC, so that a time that loses its offset is wrong by hours.
+	command := append(asUser(s.Bin+"/postgres", "-D", s.dir, "-h", s.Host, "-p", s.Port, "-k", "",
+		"--timezone=Asia/Kolkata"), s.flags...)
 	var err error
-	s.process, err = harness.Launch{Binary: s.command[0], Args: s.command[1:]}.Spawn()
+	s.process, err = harness.Launch{Binary: command[0], Args: command[1:]}.Spawn()
 	s.must(err)
 	s.must(harness.Eventually(testenv.Patience, func() error {
 		select {
