@@ -44,7 +44,8 @@ func newOutbox(c clock.Clock) *cobra.Command {
 		RunE: o.run,
 	})
 	f := cmd.Flags()
-	f.BoolVar(&o.printsSchema, "schema", false, "print the SQL that creates the table, and connect to nothing")
+	f.BoolVar(&o.printsSchema, "schema", false,
+		"print the SQL that creates or migrates the table, and connect to nothing")
 	f.BoolVar(&o.createsTable, "create-table", false, "first create the table if it is missing")
 	f.BoolVar(&o.isOnce, "once", false,
 		"forward the waiting rows and exit; fail if one is refused or has to wait")

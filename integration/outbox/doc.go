@@ -1,4 +1,5 @@
-// Package outbox tests chronos outbox between Debian's PostgreSQL and real servers.
+// Package outbox tests chronos outbox between PostgreSQL and real servers. The tests that depend on
+// PostgreSQL's version also run on the newest, which .ci/postgres installs.
 //
 // TestKills commits and rolls back transactions while it kills forwarders, PostgreSQL and brokers.
 // Each transaction also writes what it has done into a ledger, so the database itself says which

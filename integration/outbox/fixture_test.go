@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -26,6 +27,8 @@ const waitMax = 2 * time.Minute
 const (
 	password  = "Tr0ub4dor"
 	insertSQL = "INSERT INTO chronos_outbox (queue, record) VALUES ($1, $2)"
+	// releasedCommit is version 0.7.0, whose table has version 1.
+	releasedCommit = "6dbec8cc"
 )
 
 func TestMain(m *testing.M) {
@@ -49,8 +52,25 @@ type shop struct {
 }
 
 func newShop(t *testing.T, queues ...string) *shop {
-	t.Parallel()
-	return openShop(t, postgres.Start(t, "--fsync=off"), []*harness.Server{harness.Start(t, harness.Options{})}, queues...)
+	harness.Parallel(t)
+	return openShop(t, postgres.Start(t, "--fsync=off"), oneBroker(t), queues...)
+}
+
+func oneBroker(tb testing.TB) []*harness.Server {
+	return []*harness.Server{harness.Start(tb, harness.Options{})}
+}
+
+// onEachVersion runs a test with the queue jobs, on Debian's PostgreSQL and on the newest.
+func onEachVersion(t *testing.T, test func(*shop), flags ...string) {
+	harness.Parallel(t)
+	for name, start := range map[string]func(testing.TB, ...string) *postgres.Server{
+		"debian": postgres.Start, "newest": postgres.StartNewest,
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.Parallel(t)
+			test(openShop(t, start(t, append([]string{"--fsync=off"}, flags...)...), oneBroker(t), "jobs"))
+		})
+	}
 }
 
 func openShop(tb testing.TB, db *postgres.Server, brokers []*harness.Server, queues ...string) *shop {
@@ -60,11 +80,28 @@ func openShop(tb testing.TB, db *postgres.Server, brokers []*harness.Server, que
 	for range 2 {
 		s.sql(s.chronos("outbox", "--schema"))
 	}
-	s.sql(harness.Snippet(tb, "operate/outbox.md", "-- Grant the least privileges"))
+	s.grant()
 	for _, queue := range queues {
 		s.chronos("queue", "create", queue, "--partitions", "1")
 	}
 	return s
+}
+
+func (s *shop) grant() {
+	s.sql(harness.Snippet(s, "operate/outbox.md", "-- Grant the least privileges"))
+}
+
+// releasedSchema returns the SQL of version 0.7.0.
+func (s *shop) releasedSchema() string {
+	text, err := os.ReadFile("testdata/schema-0.7.0.sql")
+	s.must(err)
+	return string(text)
+}
+
+// useReleasedTable replaces the table with that of version 0.7.0.
+func (s *shop) useReleasedTable() {
+	s.sql("DROP TABLE chronos_outbox; DROP FUNCTION chronos_outbox_number; " + s.releasedSchema())
+	s.grant()
 }
 
 func (s *shop) must(err error) {
@@ -75,7 +112,7 @@ func (s *shop) must(err error) {
 }
 
 func (s *shop) connect(user string) *pgxpool.Pool {
-	pool, err := pgxpool.New(context.Background(), s.db.URL(user)+"?pool_max_conns=16")
+	pool, err := pgxpool.New(context.Background(), s.db.URL(user)+"?pool_max_conns=20")
 	s.must(err)
 	s.Cleanup(pool.Close)
 	return pool
@@ -85,6 +122,41 @@ func (s *shop) sql(statement string, args ...any) {
 	s.Helper()
 	_, err := s.admin.Exec(s.Context(), statement, args...)
 	s.must(err)
+}
+
+// begin starts a transaction, and runs statements in it. It is rolled back when the test ends.
+func (s *shop) begin(pool *pgxpool.Pool, statements ...string) pgx.Tx {
+	s.Helper()
+	tx, err := pool.Begin(s.Context())
+	s.must(err)
+	s.Cleanup(func() { _ = tx.Rollback(context.Background()) }) // It has usually ended.
+	s.exec(tx, statements...)
+	return tx
+}
+
+func (s *shop) exec(tx pgx.Tx, statements ...string) {
+	s.Helper()
+	for _, statement := range statements {
+		_, err := tx.Exec(s.Context(), statement)
+		s.must(err)
+	}
+}
+
+// insertOf returns the statement that adds a record to the queue jobs.
+func insertOf(record string) string {
+	return "INSERT INTO chronos_outbox (queue, record) VALUES ('jobs', '" + record + "')"
+}
+
+func (s *shop) number(query string, args ...any) (n int) {
+	s.Helper()
+	s.must(s.admin.QueryRow(s.Context(), query, args...).Scan(&n))
+	return n
+}
+
+// awaitRow waits until a query without columns returns a row.
+func (s *shop) awaitRow(query string, args ...any) {
+	s.Helper()
+	s.must(harness.Eventually(waitMax, func() error { return s.admin.QueryRow(s.Context(), query, args...).Scan() }))
 }
 
 // add commits each record by itself.
@@ -156,12 +228,14 @@ type forwarder struct {
 	addr string
 }
 
-func (s *shop) spawn() *forwarder {
+func (s *shop) spawn() *forwarder { return s.spawnFrom(s.binary()) }
+
+func (s *shop) spawnFrom(binary string) *forwarder {
 	s.Helper()
 	addr, err := harness.FreeAddr()
 	s.must(err)
 	args := []string{"outbox", s.url, "--http-addr", addr}
-	p, err := harness.Launch{Binary: s.binary(), Args: args, Env: s.env()}.Spawn()
+	p, err := harness.Launch{Binary: binary, Args: args, Env: s.env()}.Spawn()
 	s.must(err)
 	s.Cleanup(func() {
 		select {
@@ -226,6 +300,14 @@ func getJSON(url string, into any) (status int, _ error) {
 	}
 	defer response.Body.Close()
 	return response.StatusCode, json.NewDecoder(response.Body).Decode(into)
+}
+
+// wantFailure runs a command, which must fail and say a text.
+func (s *shop) wantFailure(text string, args ...string) {
+	s.Helper()
+	if out, code := s.try(nil, args...); code != 1 || !strings.Contains(out, text) || strings.Contains(out, password) {
+		s.Errorf("%q exits with %d, want 1 and %q:\n%s", args, code, text, out)
+	}
 }
 
 func (s *shop) consumer(queue string) *kgo.Client {

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -25,11 +24,30 @@ import (
 var kills = flag.Int("outbox.kills", 50, "how many forwarders TestKills kills")
 
 const (
-	writers = 6
+	writers = 16
 	// Transactions choose among a few neighbouring invoices, so they often wait for each other. That window
 	// moves on, so the last reminders of the invoices come from all phases of the test.
-	invoices, window, commitsPerInvoice = 900, 3, 20
+	invoices, window, commitsPerInvoice = 900, 8, 20
 )
+
+// ledgerSQL lets the database number the commits of each invoice. A payment gets its number only
+// within its commit, after a deferred key that may wait. Some commits then stall with numbered rows.
+const ledgerSQL = `CREATE TABLE invoices (id int PRIMARY KEY, version int DEFAULT 0);
+INSERT INTO invoices SELECT generate_series(0, %d);
+CREATE TABLE ledger (invoice int, version int, jobs text[], reminder text, kind text);
+CREATE TABLE payments (invoice int REFERENCES invoices DEFERRABLE INITIALLY DEFERRED, jobs text[], reminder text, kind text);
+CREATE FUNCTION book(invoice int, jobs text[], reminder text, kind text) RETURNS void LANGUAGE sql AS $$
+	WITH locked AS (UPDATE invoices SET version = version + 1 WHERE id = invoice RETURNING version)
+	INSERT INTO ledger SELECT invoice, version, jobs, reminder, kind FROM locked $$;
+CREATE FUNCTION pay() RETURNS trigger LANGUAGE plpgsql AS $$
+	BEGIN PERFORM book(NEW.invoice, NEW.jobs, NEW.reminder, NEW.kind); RETURN NULL; END $$;
+CREATE CONSTRAINT TRIGGER pay AFTER INSERT ON payments DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION pay();
+CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.3); RETURN NULL; END $$;
+CREATE CONSTRAINT TRIGGER stall AFTER INSERT ON ledger DEFERRABLE INITIALLY DEFERRED FOR EACH ROW
+	WHEN (random() < 0.1) EXECUTE FUNCTION stall();
+GRANT ALL ON invoices, ledger, payments TO shop`
+
+var levels = []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable}
 
 var errRollback = errors.New("the application has changed its mind")
 
@@ -39,46 +57,77 @@ type application struct {
 	tokens, commits, rollbacks atomic.Int64
 }
 
+// start runs the writers until stop is called, which waits for their last commits.
+func (a *application) start(ctx context.Context, seed uint64) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var all sync.WaitGroup
+	for i := range uint64(writers) {
+		all.Go(func() { a.run(ctx, rand.New(rand.NewPCG(seed, i))) })
+	}
+	return func() {
+		cancel()
+		all.Wait()
+	}
+}
+
 func (a *application) run(ctx context.Context, rng *rand.Rand) {
-	write := func(tx pgx.Tx) error { return a.write(tx, rng) }
 	for ctx.Err() == nil {
+		level := levels[rng.IntN(len(levels))]
+		write := func(tx pgx.Tx) error { return a.write(tx, level, rng) }
 		// A commit is never abandoned, because it could land after the test has read the ledger.
-		switch err := pgx.BeginFunc(context.Background(), a.pool, write); {
+		switch err := pgx.BeginTxFunc(context.Background(), a.pool, pgx.TxOptions{IsoLevel: level}, write); {
 		case err == nil:
 			a.commits.Add(1)
 		case errors.Is(err, errRollback):
 			a.rollbacks.Add(1)
 		}
-		time.Sleep(time.Duration(rng.IntN(40)) * time.Millisecond)
+		time.Sleep(time.Duration(rng.IntN(100)) * time.Millisecond)
 	}
 }
 
 // write adds its rows before it locks the invoice, so only the trigger can put them in order.
-func (a *application) write(tx pgx.Tx, rng *rand.Rand) error {
+func (a *application) write(tx pgx.Tx, level pgx.TxIsoLevel, rng *rand.Rand) error {
 	invoice := (int(a.commits.Load())/commitsPerInvoice + rng.IntN(window)) % invoices
 	var b pgx.Batch
 	var jobs []string
+	reminder := ""
 	for range 1 + rng.IntN(3) {
 		token := strconv.FormatInt(a.tokens.Add(1), 10)
 		jobs = append(jobs, token)
+		b.Queue("SAVEPOINT kept")
 		b.Queue(insertSQL, "jobs", withRandomKey(rng, fmt.Sprintf(`"key":"%d","value":%q`, invoice, token)))
+		b.Queue("RELEASE kept")
+		reminder = token
+		if rng.IntN(3) == 0 {
+			reminder = ""
+		}
+		b.Queue(insertSQL, "reminders", reminderOf(rng, invoice, reminder))
 	}
 	b.Queue("SAVEPOINT undone")
 	b.Queue(insertSQL, "jobs", fmt.Sprintf(`{"key":"%d","value":"undone"}`, invoice))
+	b.Queue(insertSQL, "reminders", reminderOf(rng, invoice, []string{"", "undone"}[rng.IntN(2)]))
 	b.Queue("ROLLBACK TO undone")
-	reminder, fields := "", fmt.Sprintf(`"schedule":{"cancel":"%d"}`, invoice)
-	if rng.IntN(3) > 0 { // The key varies, so the jobs of an ID go to different partitions.
-		reminder = jobs[0]
-		fields = fmt.Sprintf(`"key":%q,"value":%[1]q,"schedule":{"id":"%d","in":"1d"}`, reminder, invoice)
-	}
-	b.Queue(insertSQL, "reminders", withRandomKey(rng, fields))
 	b.Queue("SELECT pg_sleep(random() / 100)")
-	b.Queue(`WITH locked AS (UPDATE invoices SET version = version + 1 WHERE id = $1 RETURNING version)
-		INSERT INTO ledger SELECT $1, version, $2, $3 FROM locked`, invoice, jobs, reminder)
+	if rng.IntN(2) == 0 {
+		b.Queue("INSERT INTO payments VALUES ($1, $2, $3, $4)", invoice, jobs, reminder, level+", deferred")
+	} else {
+		b.Queue("SELECT FROM invoices WHERE id = $1 FOR UPDATE", invoice)
+		b.Queue("SELECT book($1, $2, $3, $4)", invoice, jobs, reminder, level)
+	}
 	if err := tx.SendBatch(context.Background(), &b).Close(); err != nil || rng.IntN(5) > 0 {
 		return err
 	}
 	return errRollback
+}
+
+// reminderOf adds or postpones an invoice's reminder, or cancels it if the token is empty. A third of
+// the invoices vary the key, so that the jobs of their ID go to different partitions.
+func reminderOf(rng *rand.Rand, invoice int, token string) string {
+	if token == "" {
+		return withRandomKey(rng, fmt.Sprintf(`"schedule":{"cancel":"%d"}`, invoice))
+	}
+	key := []string{"", fmt.Sprintf(`"key":"customer-%d",`, invoice), fmt.Sprintf(`"key":%q,`, token)}[invoice%3]
+	return withRandomKey(rng, fmt.Sprintf(`%s"value":%q,"schedule":{"id":"%d","in":"1d"}`, key, token, invoice))
 }
 
 // withRandomKey gives half of the records an idempotency key, as a library does.
@@ -91,29 +140,18 @@ func withRandomKey(rng *rand.Rand, fields string) string {
 
 func TestKills(t *testing.T) {
 	cluster := harness.StartCluster(t, 3)
-	s := openShop(t, postgres.Start(t, "--fsync=off"), cluster.Brokers)
+	s := openShop(t, postgres.Start(t, "--fsync=off", "--deadlock_timeout=100ms"), cluster.Brokers)
 	s.chronos("queue", "create", "jobs", "--partitions", "3")
 	s.chronos("queue", "create", "reminders", "--partitions", "3")
-	s.sql(fmt.Sprintf(`CREATE TABLE invoices (id int PRIMARY KEY, version int DEFAULT 0);
-		INSERT INTO invoices SELECT generate_series(0, %d);
-		CREATE TABLE ledger (invoice int, version int, jobs text[], reminder text);
-		GRANT ALL ON invoices, ledger TO shop`, invoices))
+	s.sql(fmt.Sprintf(ledgerSQL, invoices))
 	// With a distant database, many kills fall between a request and the deletion of its rows.
-	addr := net.JoinHostPort(s.db.Host, s.db.Port)
-	s.url = strings.Replace(s.url, addr, harness.Distant(t, addr, 20*time.Millisecond), 1)
+	s.url = strings.Replace(s.url, s.db.Addr(), harness.Distant(t, s.db.Addr(), 20*time.Millisecond), 1)
 
-	app := &application{pool: s.connect("shop")}
-	ctx, cancel := context.WithCancel(t.Context())
-	var all sync.WaitGroup
-	defer all.Wait()
-	defer cancel()
-	seed := seeds.New(t)
-	for i := range uint64(writers) {
-		all.Go(func() { app.run(ctx, rand.New(rand.NewPCG(seed, i))) })
-	}
+	app, seed := &application{pool: s.connect("shop")}, seeds.New(t)
+	stop := app.start(t.Context(), seed)
+	defer stop()
 	forwarders := s.killInTurns(cluster, rand.New(rand.NewPCG(seed, writers)))
-	cancel()
-	all.Wait()
+	stop()
 	s.admin.Reset()
 	s.awaitForwarded("true")
 	for _, f := range forwarders {
@@ -132,6 +170,9 @@ func TestKills(t *testing.T) {
 	t.Logf("%d rows in %d commits, and %d rollbacks", rows, app.commits.Load(), app.rollbacks.Load())
 	if app.commits.Load() < int64(*kills) || app.rollbacks.Load() == 0 {
 		t.Error("the application has done too little")
+	}
+	if kinds := s.number("SELECT count(DISTINCT kind) FROM ledger"); kinds != 2*len(levels) {
+		t.Errorf("only %d kinds of transactions have committed", kinds)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 type history struct {
 	// committed has the tokens of its plain jobs in the order of their commits, and arrived in the queue's.
 	committed, arrived []string
-	// reminders has a token for each committed job with the invoice's ID, and "" for each cancellation.
+	// reminders has a token for each commit that has left a job with the invoice's ID, or else "".
 	// pending has the tokens of such jobs that the queue holds at the end.
 	reminders, pending []string
 }
@@ -73,6 +73,11 @@ func TestOracle(t *testing.T) {
 		{"", "", "-x", "", "pending: [] instead of [x]"},
 		{"", "", "xy", "x", "pending: [x] instead of [y]"},
 		{"", "", "xy", "yy", "pending: [y y] instead of [y]"},
+		{"", "", "xyz", "y", "pending: [y] instead of [z]"},
+		{"", "", "xy", "xy", "pending: [x y] instead of [y]"},
+		{"", "", "x-y", "", "pending: [] instead of [y]"},
+		{"", "", "x", "u", "pending: [u] instead of [x]"},
+		{"ab", "ba", "x-", "x", "reordered: a; pending: [x] instead of []"},
 		{"", "", "", "x", "pending: [x] instead of []"},
 	} {
 		h := history{list(c.committed), list(c.arrived), list(c.reminders), list(c.pending)}

@@ -3,13 +3,10 @@ package outbox
 import (
 	"flag"
 	"fmt"
-	"net"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
 var outage = flag.Duration("outbox.outage", time.Minute, "how long the database and the server are away")
@@ -50,15 +47,9 @@ func TestOutages(t *testing.T) {
 func TestAFrozenForwarderLosesItsLock(t *testing.T) {
 	s := newShop(t, "jobs")
 	s.add("jobs", `{"value":1}`)
-	obstacle, err := s.admin.Begin(t.Context())
-	s.must(err)
-	defer func() { _ = obstacle.Rollback(t.Context()) }() // It has usually ended.
-	_, err = obstacle.Exec(t.Context(), "SELECT FROM chronos_outbox FOR UPDATE")
-	s.must(err)
+	obstacle := s.begin(s.admin, "SELECT FROM chronos_outbox FOR UPDATE")
 	frozen := s.spawn()
-	s.must(harness.Eventually(waitMax, func() error {
-		return s.admin.QueryRow(t.Context(), "SELECT FROM pg_locks WHERE NOT granted").Scan()
-	}))
+	s.awaitRow("SELECT FROM pg_locks WHERE NOT granted")
 	s.must(frozen.Freeze())
 	s.must(obstacle.Rollback(t.Context()))
 	s.wantValues("jobs", "1")
@@ -75,7 +66,7 @@ func TestAFrozenForwarderLosesItsLock(t *testing.T) {
 
 func TestSettingsNeverShowThePassword(t *testing.T) {
 	s := newShop(t, "jobs")
-	addr, pairs := net.JoinHostPort(s.db.Host, s.db.Port), fmt.Sprintf("host=%s port=%s ", s.db.Host, s.db.Port)
+	addr, pairs := s.db.Addr(), fmt.Sprintf("host=%s port=%s ", s.db.Host, s.db.Port)
 	variables := []string{"PGHOST=" + s.db.Host, "PGPORT=" + s.db.Port, "PGUSER=forwarder", "PGDATABASE=shop"}
 	for _, c := range []struct {
 		args, env []string
@@ -89,7 +80,11 @@ func TestSettingsNeverShowThePassword(t *testing.T) {
 		{[]string{s.db.URL("shop:" + password)}, nil, 1, "grant SELECT, UPDATE and DELETE"},
 		{[]string{s.db.URL("forwarder:%" + password)}, nil, 2, "is invalid"},
 		{[]string{s.url + "?sslmode=require"}, nil, 1, "refused TLS"},
-		{[]string{s.url + "?sslmode=verify-full&sslrootcert=" + password}, nil, 2, "no such file"},
+		{[]string{s.url + "?sslmode=verify-full&sslrootcert=" + password}, nil, 2, "sslrootcert: no such file"},
+		{[]string{s.url + "?keepalives=1&keepalives_idle=30&gssencmode=prefer&load_balance_hosts=random"}, nil, 0, "rows: 0"},
+		{[]string{s.url + "?gssencmode=require"}, nil, 2, "cannot obey the setting gssencmode"},
+		{[]string{s.url}, []string{"PGSSLCRL=" + password}, 2, "cannot obey PGSSLCRL"},
+		{[]string{s.url + "?target_session_attrs=standby"}, nil, 1, "remove target_session_attrs"},
 		{[]string{s.url + "?search_path=other"}, nil, 1, "--schema"},
 		{[]string{"postgres://" + addr + "/shop?user=shop&password=a&" + password + "=b"}, nil, 1, "refuses a setting"},
 		{[]string{"postgresql+psycopg://forwarder:" + password + "@" + addr + "/shop?a=b"}, nil, 2, "must begin with"},
@@ -114,13 +109,12 @@ func TestAWrongSetupEndsOnlyAStartingForwarder(t *testing.T) {
 	running := s.spawn()
 	running.awaitHealth("")
 	s.sql("DROP TRIGGER chronos_outbox_commit ON chronos_outbox")
-	if out, code := s.try(nil, "outbox", s.url); code != 1 || !strings.Contains(out, "lacks the trigger") {
-		t.Errorf("the exit code is %d, after:\n%s", code, out)
-	}
+	s.wantFailure("lacks the trigger", "outbox", s.url)
+	running.awaitHealth("lacks the trigger")
 	s.add("jobs", `{"value":1}`)
 	s.awaitForwarded("true")
 	s.sql("DROP TABLE chronos_outbox")
-	running.awaitHealth("--schema")
+	running.awaitHealth("does not exist")
 	// The new table counts from 1 again, and its row must not pass for a repetition.
 	s.sql(s.chronos("outbox", "--schema") + "DROP TRIGGER chronos_outbox_commit ON chronos_outbox;" +
 		"GRANT ALL ON chronos_outbox TO forwarder")

@@ -2,9 +2,14 @@ package outbox
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,13 +20,7 @@ import (
 
 func TestRowsArriveInTheOrderOfTheirCommits(t *testing.T) {
 	s := newShop(t, "jobs")
-	slow, err := s.connect("shop").Begin(t.Context())
-	s.must(err)
-	defer func() { _ = slow.Rollback(t.Context()) }() // It has usually committed.
-	for _, record := range []string{`{"value":"second"}`, ` {"Value": {"a": "<\u0000é>", "a": 1.0}}`} {
-		_, err = slow.Exec(t.Context(), insertSQL, "jobs", record)
-		s.must(err)
-	}
+	slow := s.begin(s.connect("shop"), insertOf(`{"value":"second"}`), insertOf(` {"Value": {"a": "<\u0000é>", "a": 1.0}}`))
 	s.add("jobs", `{"value":"first","idempotency_key":"k"}`, `{"value":"repeated","idempotency_key":"k"}`)
 	s.must(slow.Commit(t.Context()))
 	if out := s.chronos("outbox", "--once", s.url); out != "forwarded rows: 4\n" {
@@ -102,6 +101,51 @@ func TestARefusedRowCannotUndoALaterOne(t *testing.T) {
 	}
 }
 
+// The operator's retry commits while the step that forwards the cancellation is under way.
+func TestARetriedRowCannotUndoALaterOne(t *testing.T) {
+	s := newShop(t, "jobs")
+	f := s.spawn()
+	s.add("jobs", `{"value":"a","schedule":{"id":"paid","in":"soon"}}`)
+	f.awaitMetrics(map[string]float64{"refused_rows": 1})
+	retry := s.begin(s.admin, "UPDATE chronos_outbox SET error = NULL, record = replace(record, 'soon', '1d')")
+	s.add("jobs", `{"schedule":{"cancel":"paid"}}`)
+	s.awaitRow("SELECT FROM pg_locks WHERE NOT granted")
+	s.must(retry.Commit(t.Context()))
+	s.awaitForwarded("true")
+	if n, pending := s.number("SELECT count(*) FROM chronos_outbox WHERE overtaken"), s.pending("jobs"); n != 1 || len(pending) > 0 {
+		t.Errorf("%d rows are overtaken, and the pending jobs are %v", n, pending)
+	}
+}
+
+func TestRepeatedIDsShareARequest(t *testing.T) {
+	s := newShop(t)
+	s.chronos("queue", "create", "jobs", "--partitions", "6")
+	// Each of 20 IDs is added and postponed, with a key or without, and cancelled in every third round.
+	s.addMany("jobs", `CASE WHEN (n - 1) / 20 % 3 = n % 20 % 3 THEN format('{"schedule":{"cancel":"%s"}}', n % 20)
+		ELSE format('{%s"value":"%s","schedule":{"id":"%s","in":"1d"}}', CASE n % 2 WHEN 0 THEN '"key":"k",' END, n, n % 20) END`, 900)
+	target, err := url.Parse("http://" + s.brokers[0].HTTPAddr())
+	s.must(err)
+	var requests atomic.Int64
+	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(target)
+		if r.In.Method == http.MethodPost {
+			requests.Add(1)
+		}
+	}})
+	defer proxy.Close()
+	s.chronos("outbox", "--once", s.url, "--http", proxy.URL)
+
+	want := map[string][]string{}
+	for n := 881; n <= 900; n++ {
+		if id := n % 20; id%3 != 2 {
+			want[strconv.Itoa(id)] = []string{strconv.Itoa(n)}
+		}
+	}
+	if got := s.pendingValues("jobs"); fmt.Sprint(got) != fmt.Sprint(want) || requests.Load() != 1 {
+		t.Errorf("%d requests have left %v, want %v", requests.Load(), got, want)
+	}
+}
+
 func TestAQueueDelaysOnlyItsOwnRows(t *testing.T) {
 	s := newShop(t, "jobs", "full")
 	s.chronos("topic", "alter", "full", "--config", "chronos.schedule.max.pending=1")
@@ -135,8 +179,8 @@ func TestDelaysAfterAnOutage(t *testing.T) {
 	s.add("jobs", `{"value":"paid","schedule":{"id":"paid","in":"1h"}}`,
 		`{"value":"overdue","schedule":{"id":"overdue","in":"1h"}}`, `{"value":"later","schedule":{"id":"later","in":"3h"}}`,
 		`{"schedule":{"cancel":"paid"}}`)
-	// The repeated ID cuts these rows into many requests.
-	s.addMany("series", `format('{"value":1,"schedule":{"id":"%s","in":"3h"}}', n % 2 * n)`, 200)
+	// The ID that repeats with other keys cuts these rows into many requests.
+	s.addMany("series", `format('{"key":"%s","value":1,"schedule":{"id":"%s","in":"3h"}}', n, n % 2 * n)`, 200)
 	began := time.Now()
 	s.sql("UPDATE chronos_outbox SET created = now() - interval '2 hours'")
 	s.chronos("outbox", "--once", s.url)

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"strings"
 	"syscall"
@@ -42,14 +42,17 @@ func newPool(url string) (*pgxpool.Pool, error) {
 		return nil, usage.Errorf("the database's URL must begin with postgres:// or postgresql://")
 	}
 	config, err := pgxpool.ParseConfig(url)
-	if file, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, usage.Errorf("cannot read a file that the database's settings name: %v", file.Err)
-	} else if err != nil {
-		return nil, usage.Errorf("the database's URL or a PG* variable is invalid, and is not shown, because it may "+
-			"have a password; write postgres://USER@HOST:PORT/DATABASE or key=value pairs; %s", escapeAdvice)
+	if err != nil {
+		return nil, explainParse(err)
 	}
 	config.MaxConns = connectionsMax
 	c := config.ConnConfig
+	if err := applyLibpq(&c.Config); err != nil {
+		return nil, err
+	}
+	if c.ValidateConnect == nil { // A standby's rows could be sent, but not deleted.
+		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
+	}
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, connectTimeout)
 	// A pooler such as PgBouncer may give each transaction another session, without its statements.
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
@@ -63,26 +66,48 @@ func explain(err error) error {
 	refusal, isRefusal := errors.AsType[*pgconn.PgError](err)
 	isConnecting := errors.As(err, new(*pgconn.ConnectError))
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, errSetup):
+		return err
+	case !isRefusal && errors.Is(err, pgconn.ErrStandbyConnection):
+		return errors.New("cannot reach PostgreSQL's primary, but only a standby")
+	case errors.Is(err, pgconn.ErrPrimaryConnection), errors.Is(err, pgconn.ErrReadWriteConnection):
+		return fmt.Errorf("%w: the forwarder needs the primary; remove target_session_attrs", errSetup)
 	case !isRefusal:
 		return fmt.Errorf("cannot reach PostgreSQL: %s", networkCause(err))
 	case isConnecting:
-		return explainLogin(refusal.Code)
+		return explainLogin(refusal)
 	}
 	switch refusal.Code {
 	case "42P01", "42703":
 		return fmt.Errorf("%w: %s; check the database and its search_path, or %s", errSetup,
 			refusal.Message, schemaAdvice)
+	case "0A000", "25006":
+		return fmt.Errorf("PostgreSQL says: %s; give the primary's address, without "+
+			"target_session_attrs", refusal.Message)
 	case "42501":
+		if refusal.Routine == "check_enable_rls" {
+			return fmt.Errorf("%w: row-level security could hide rows of chronos_outbox; give the "+
+				"forwarder's role BYPASSRLS, or disable it for this table", errSetup)
+		}
 		return fmt.Errorf("%w: %s; grant SELECT, UPDATE and DELETE on chronos_outbox", errSetup,
 			refusal.Message)
 	}
 	return fmt.Errorf("PostgreSQL says: %s (SQLSTATE %s)", refusal.Message, refusal.Code)
 }
 
+// poolerErrors gives PostgreSQL's codes to the refusals of PgBouncer, which has one code for all.
+var poolerErrors = map[string]string{
+	"authentication failed": "28P01", "no such database": "3D000", "startup parameter": "42704",
+}
+
 // explainLogin replaces the server's message, which quotes the user, the database or a setting.
-func explainLogin(code string) error {
+func explainLogin(refusal *pgconn.PgError) error {
+	code := refusal.Code
+	for part, meant := range poolerErrors {
+		if code == "08P01" && strings.Contains(refusal.Message, part) {
+			code = meant
+		}
+	}
 	switch code {
 	case "28P01", "28000":
 		return fmt.Errorf("%w: it refuses the login; check the user, the password and pg_hba.conf; %s",
@@ -91,6 +116,9 @@ func explainLogin(code string) error {
 		return fmt.Errorf("%w: the database does not exist, or is closed to the user; check its name; %s",
 			errSetup, escapeAdvice)
 	case "42704", "42602", "22023":
+		if strings.HasSuffix(refusal.Message, "parameter: options") {
+			return fmt.Errorf("%w: its pooler refuses the setting options; use ALTER ROLE SET", errSetup)
+		}
 		return fmt.Errorf("%w: it refuses a setting in the URL; its log names the setting", errSetup)
 	case "57P03":
 		return errors.New("PostgreSQL is starting or stopping")
@@ -107,7 +135,8 @@ func networkCause(err error) string {
 	switch {
 	case errors.As(err, new(*net.DNSError)), errors.As(err, new(*net.AddrError)):
 		return "cannot look up its host"
-	case errors.As(err, new(*tls.CertificateVerificationError)):
+	case errors.As(err, new(*tls.CertificateVerificationError)),
+		errors.As(err, new(x509.UnknownAuthorityError)), errors.As(err, new(x509.HostnameError)):
 		return "its certificate is not valid for its host, or not signed by sslrootcert"
 	case errors.Is(err, context.DeadlineExceeded), pgconn.Timeout(err):
 		return "it has not responded in time"

@@ -20,14 +20,13 @@ import (
 )
 
 const (
-	pollEvery  = 100 * time.Millisecond
 	retryEvery = time.Second
 	// stopGrace is how long the requests in flight may take after a signal.
 	stopGrace = 5 * time.Second
 	// turnsMax limits the queues that are served at once.
 	turnsMax = 8
-	// namesMax limits a page of the list of queues, and lanesMax the queues that are remembered.
-	namesMax, lanesMax = 1000, 10_000
+	// lanesMax limits the queues that are remembered.
+	lanesMax = 10_000
 )
 
 // Options configures a Forwarder.
@@ -49,10 +48,13 @@ type Forwarder struct {
 	status             atomic.Pointer[status]
 
 	// Only the goroutine of Run uses these fields.
+	poller  poller
 	lanes   map[string]*lane
 	running int
 	ended   chan endedTurn // has room for all running turns
 	problem error          // of the database
+	// isChanged is set if status is out of date.
+	isChanged bool
 }
 
 type endedTurn struct {
@@ -68,7 +70,7 @@ func New(o Options) (*Forwarder, error) {
 	}
 	f := &Forwarder{
 		o: o, table: table{pool}, lanes: map[string]*lane{}, ended: make(chan endedTurn, turnsMax),
-		problem: errors.New("the forwarder is starting"),
+		problem: errors.New("the forwarder is starting"), isChanged: true,
 	}
 	f.publish()
 	return f, nil
@@ -87,19 +89,22 @@ func (f *Forwarder) Run(stop context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stop))
 	defer cancel()
 	for stop.Err() == nil {
-		pause := f.o.Clock.NewTimer(pollEvery)
-		err := f.eachQueue(stop, func(queue string) { f.start(ctx, stop, queue) })
+		pause := f.o.Clock.NewTimer(f.poller.pause())
+		err := f.poll(stop, func(h head) bool { return f.wake(ctx, stop, h) })
 		if stop.Err() != nil {
 			break
 		}
-		f.note(&f.problem, err, zap.Skip())
 		if err == nil {
-			f.forgetUnlisted()
+			for _, l := range f.lanes {
+				f.start(ctx, stop, l)
+			}
+			err = f.poller.setup.problem()
 		} else {
 			pause.Reset(retryEvery)
 		}
+		f.note(&f.problem, err, zap.Skip())
 		f.publish()
-		f.await(stop, pause)
+		f.await(ctx, stop, pause)
 	}
 	defer f.o.Clock.AfterFunc(stopGrace, cancel).Stop()
 	for ; f.running > 0; f.running-- {
@@ -110,7 +115,7 @@ func (f *Forwarder) Run(stop context.Context) error {
 
 func (f *Forwarder) awaitTable(stop context.Context) error {
 	for {
-		err := f.check(stop)
+		err := f.table.check(stop)
 		if stop.Err() != nil {
 			return nil
 		} else if err == nil || errors.Is(err, errSetup) {
@@ -122,42 +127,25 @@ func (f *Forwarder) awaitTable(stop context.Context) error {
 	}
 }
 
-func (f *Forwarder) check(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	return f.table.check(ctx)
-}
-
-// eachQueue calls visit for each queue with waiting rows.
-func (f *Forwarder) eachQueue(ctx context.Context, visit func(queue string)) error {
-	for first := ""; ; {
-		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-		names, err := f.table.queues(ctx, first, namesMax+1)
-		cancel()
-		if err != nil {
-			return err
+// wake gives a row a lane that reaches down to it. If there are too many, the lane lasts for one
+// turn, and wake returns false.
+func (f *Forwarder) wake(ctx, stop context.Context, h head) bool {
+	l := f.lanes[h.queue]
+	if l == nil {
+		l = newLane(h.queue, f.poller.listed)
+		if len(f.lanes) == lanesMax {
+			f.start(ctx, stop, l)
+			return false
 		}
-		for _, name := range names[:min(len(names), namesMax)] {
-			visit(name)
-		}
-		if len(names) <= namesMax {
-			return nil
-		}
-		first = names[namesMax]
+		f.lanes[h.queue] = l
 	}
+	l.lower(h.seq)
+	return true
 }
 
 // start gives a queue a turn, unless it has one or must wait.
-func (f *Forwarder) start(ctx, stop context.Context, queue string) {
-	l := f.lanes[queue]
-	if l == nil {
-		l = newLane(queue)
-	}
-	if len(f.lanes) < lanesMax {
-		f.lanes[queue] = l
-	}
-	l.isListed = true
-	if l.isRunning || f.o.Clock.Elapsed() < l.retryAt {
+func (f *Forwarder) start(ctx, stop context.Context, l *lane) {
+	if l.isRunning || f.o.Clock.Elapsed() < l.retryAt || stop.Err() != nil {
 		return
 	}
 	if f.running == turnsMax {
@@ -168,32 +156,37 @@ func (f *Forwarder) start(ctx, stop context.Context, queue string) {
 			return
 		}
 	}
-	l.isRunning = true
+	l.begin(&f.poller)
 	f.running++
 	// The goroutine ends with its turn, and Run waits for that.
 	go func() { f.ended <- endedTurn{l, f.turn(ctx, stop, l)} }()
 }
 
-func (f *Forwarder) finish(t endedTurn) {
+// finish forgets a lane without rows. It reports whether the queue could go on at once.
+func (f *Forwarder) finish(t endedTurn) (hasMore bool) {
 	f.running--
-	t.lane.isRunning = false
+	l := t.lane
+	isWoken := l.end()
 	if t.problem != nil {
-		t.lane.retryAt = f.o.Clock.Elapsed() + retryEvery
+		l.retryAt = f.o.Clock.Elapsed() + retryEvery
 	}
 	if !t.isTaken { // The other forwarder may have the same problem.
-		f.note(&t.lane.problem, t.problem, zap.String("queue", t.lane.queue))
+		f.note(&l.problem, t.problem, zap.String("queue", l.queue))
 	}
+	if t.isEmptied && !isWoken && f.lanes[l.queue] == l {
+		delete(f.lanes, l.queue)
+	}
+	return t.hasMore || t.isEmptied && isWoken
 }
 
-// await returns when the pause is over, or a turn has left rows behind.
-func (f *Forwarder) await(stop context.Context, pause clock.Timer) {
+// await returns when the pause is over. Until then, it lets the queues with more rows go on.
+func (f *Forwarder) await(ctx, stop context.Context, pause clock.Timer) {
 	defer pause.Stop()
 	for {
 		select {
 		case t := <-f.ended:
-			f.finish(t)
-			if t.hasMore {
-				return
+			if hasMore := f.finish(t); hasMore {
+				f.start(ctx, stop, t.lane)
 			}
 		case <-pause.C():
 			return
@@ -203,34 +196,35 @@ func (f *Forwarder) await(stop context.Context, pause clock.Timer) {
 	}
 }
 
-func (f *Forwarder) forgetUnlisted() {
-	for queue, l := range f.lanes {
-		if !l.isListed && !l.isRunning {
-			f.note(&l.problem, nil, zap.String("queue", queue))
-			delete(f.lanes, queue)
-		}
-		l.isListed = false
-	}
-}
-
 // note replaces a problem, and logs a change.
 func (f *Forwarder) note(problem *error, next error, subject zap.Field) {
 	switch {
 	case next == nil && *problem != nil:
 		f.o.Logger.Info("rows no longer wait", subject)
+		f.isChanged = true
 	case next != nil && (*problem == nil || next.Error() != (*problem).Error()):
 		f.o.Logger.Warn("rows wait, and the forwarder keeps trying", subject, zap.Error(next))
+		f.isChanged = true
 	}
 	*problem = next
 }
 
 func (f *Forwarder) publish() {
-	s := &status{problems: []string{}}
+	if !f.isChanged {
+		return
+	}
+	f.isChanged = false
+	s := &status{problems: []string{}, warnings: []string{}, listed: f.poller.listed}
+	if warning := f.poller.setup.warning(); warning != nil {
+		s.warnings = append(s.warnings, warning.Error())
+	}
 	if f.problem != nil {
 		s.problems = append(s.problems, f.problem.Error())
 	}
 	for _, queue := range slices.Sorted(maps.Keys(f.lanes)) {
-		if err := f.lanes[queue].problem; err != nil {
+		l := f.lanes[queue]
+		s.queues, s.floors = append(s.queues, queue), append(s.floors, l.floor)
+		if err := l.problem; err != nil {
 			s.problems = append(s.problems, fmt.Sprintf("queue %s: %v", queue, err))
 			if errors.Is(err, errMissingQueue) {
 				s.missingQueues++
@@ -243,19 +237,21 @@ func (f *Forwarder) publish() {
 // Once forwards each queue's rows until none is left or they must wait, and returns their number.
 // It retries nothing, and fails if a row must wait or it has refused one.
 func (f *Forwarder) Once(ctx context.Context) (int64, error) {
-	if err := f.check(ctx); err != nil {
+	if err := f.table.check(ctx); err != nil {
 		return 0, err
 	}
 	var first error
-	err := f.eachQueue(ctx, func(queue string) {
-		l := newLane(queue)
+	err := f.poll(ctx, func(h head) bool {
+		l := newLane(h.queue, min(h.seq, 0)) // A retried row need not be its queue's first.
+		l.begin(&f.poller)
 		p := f.step(ctx, l)
 		for p.hasMore || p.isTaken && task.Sleep(f.o.Clock, pollEvery, ctx.Done()) {
 			p = f.step(ctx, l)
 		}
 		if p.problem != nil && first == nil {
-			first = fmt.Errorf("the rows of queue %s wait: %w", queue, p.problem)
+			first = fmt.Errorf("the rows of queue %s wait: %w", h.queue, p.problem)
 		}
+		return false
 	})
 	if n := f.refused.Load(); n > 0 && first == nil {
 		first = fmt.Errorf("refused rows: %d; see the column error of chronos_outbox", n)

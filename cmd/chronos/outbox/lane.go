@@ -3,6 +3,7 @@ package outbox
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"net/http"
 	"slices"
@@ -24,12 +25,17 @@ const (
 	turnLength = time.Second
 )
 
+// errNewEpoch stops a turn whose floor may hide rows, until a poll has made the lanes start over.
+var errNewEpoch = errors.New("PostgreSQL has restarted or failed over, or chronos_outbox is new")
+
 // lane is what the forwarder knows about a queue with waiting rows. Losing it costs no row.
 type lane struct {
 	queue string
 
 	// During a turn, only its goroutine uses these fields.
-	hasFailed bool // its last request had a problem
+	window     window
+	hasHorizon bool
+	hasFailed  bool // its last request had a problem
 	// size limits the rows of a request. It outlasts a step, which may end before it has isolated a
 	// bad row.
 	size int
@@ -38,20 +44,40 @@ type lane struct {
 	countsFrom time.Duration
 
 	// Only the goroutine of Run uses these.
-	isRunning, isListed bool
-	problem             error
-	retryAt             time.Duration
+	isRunning bool
+	floor     int64 // as in window
+	woken     int64 // the lowest number that a poll has found during the turn, or notWoken
+	problem   error
+	retryAt   time.Duration
 }
 
-func newLane(queue string) *lane {
-	return &lane{queue: queue, size: rowsMax, countsFrom: math.MinInt64 / 2}
+const notWoken = math.MaxInt64
+
+func newLane(queue string, floor int64) *lane {
+	return &lane{queue: queue, floor: floor, size: rowsMax, countsFrom: math.MinInt64 / 2}
+}
+
+// lower notes that a row with the number may wait.
+func (l *lane) lower(seq int64) { l.floor, l.woken = min(l.floor, seq), min(l.woken, seq) }
+
+// begin hands the lane to the goroutine of a turn.
+func (l *lane) begin(p *poller) {
+	l.isRunning, l.woken, l.hasHorizon = true, notWoken, p.setup.hasHorizon()
+	l.window = window{epoch: p.epoch, floor: l.floor, settled: p.settled}
+}
+
+// end takes the lane back, and reports whether the turn may have missed a row that a poll has seen.
+func (l *lane) end() (isWoken bool) {
+	l.isRunning, l.floor = false, min(l.window.floor, l.woken)
+	return l.woken != notWoken
 }
 
 // progress is the state of a queue after a step or a turn.
 type progress struct {
-	hasMore bool  // further rows can be sent at once
-	isTaken bool  // another forwarder has the lock
-	problem error // why the rows must wait
+	hasMore   bool  // further rows can be sent at once
+	isEmptied bool  // no row was left
+	isTaken   bool  // another forwarder has the lock
+	problem   error // why the rows must wait
 }
 
 // turn forwards a queue's rows until none is left, they must wait, turnLength is over, or stop
@@ -67,30 +93,35 @@ func (f *Forwarder) turn(ctx, stop context.Context, l *lane) progress {
 
 // step reads, sends and deletes rows in one transaction.
 func (f *Forwarder) step(ctx context.Context, l *lane) progress {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
 	limit := rowsMax
 	if l.hasFailed {
 		limit = 1 // One row finds out whether the queue is back.
 	}
 	var (
 		isLocked bool
+		epoch    string
 		rows     []row
 		done     result
 	)
-	err := f.table.transact(ctx, func(tx pgx.Tx) (err error) {
-		isLocked, err = tryLock(ctx, tx, l.queue)
-		if isLocked {
-			rows, err = read(ctx, tx, l.queue, limit)
+	err := f.table.transact(ctx, func(ctx context.Context, tx pgx.Tx) (err error) {
+		isLocked, epoch, err = tryLock(ctx, tx, l.queue)
+		if isLocked && epoch == l.window.epoch {
+			rows, err = read(ctx, tx, l.queue, l.window.floor, limit)
 		}
 		if err != nil || len(rows) == 0 {
 			return err
 		}
 		done = f.sendAll(ctx, l, fitting(rows))
-		return settle(ctx, tx, l.queue, done)
+		if err := settle(ctx, tx, l.queue, done); err != nil {
+			return err
+		}
+		return overtake(ctx, tx, l.queue, done.stored, l.hasHorizon)
 	})
 	if err != nil || !isLocked {
 		return progress{isTaken: err == nil, problem: err}
+	}
+	if epoch != l.window.epoch {
+		return progress{problem: errNewEpoch}
 	}
 	f.forwarded.Add(int64(len(done.stored)))
 	f.refused.Add(int64(len(done.refused)))
@@ -100,7 +131,8 @@ func (f *Forwarder) step(ctx context.Context, l *lane) progress {
 	}
 	l.hasFailed = done.problem != nil
 	isEmptied := len(rows) < limit && len(done.stored)+len(done.refused) == len(rows)
-	return progress{hasMore: !l.hasFailed && !isEmptied, problem: done.problem}
+	l.window.raise(rows, done, isEmptied)
+	return progress{hasMore: !l.hasFailed && !isEmptied, isEmptied: isEmptied, problem: done.problem}
 }
 
 // result is what has become of the rows of a step. The other rows still wait.
@@ -108,6 +140,19 @@ type result struct {
 	stored  []record
 	refused []refusal
 	problem error
+}
+
+// ended returns the ascending numbers of the rows that no longer wait.
+func (done result) ended() []int64 {
+	all := make([]int64, 0, len(done.stored)+len(done.refused))
+	for i := range done.stored {
+		all = append(all, done.stored[i].seq)
+	}
+	for i := range done.refused {
+		all = append(all, done.refused[i].seq)
+	}
+	slices.Sort(all)
+	return all
 }
 
 type refusal struct {

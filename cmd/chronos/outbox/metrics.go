@@ -15,8 +15,12 @@ const countTimeout = 5 * time.Second
 
 // status is what the goroutine of Run has last published.
 type status struct {
-	problems      []string
-	missingQueues int
+	problems, warnings []string
+	missingQueues      int
+	// Each waiting row has at least the number listed, or else the floor of its queue.
+	listed int64
+	queues []string
+	floors []int64
 }
 
 // Metric describes a metric of the forwarder.
@@ -55,8 +59,8 @@ func (m Metric) desc() *prometheus.Desc { return prometheus.NewDesc(m.Name, m.He
 // Handler serves /health and /metrics. Health has the status 503 while rows wait for a repair.
 func (f *Forwarder) Handler() http.Handler {
 	return monitor.Handler(collector{f}, func() (map[string]any, bool) {
-		all := f.status.Load().problems
-		return map[string]any{"problems": all}, len(all) == 0
+		s := f.status.Load()
+		return map[string]any{"problems": s.problems, "warnings": s.warnings}, len(s.problems) == 0
 	})
 }
 
@@ -79,7 +83,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	counted, err, _ := c.scrapes.Do("", func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), countTimeout)
 		defer cancel()
-		return c.table.count(ctx)
+		return c.table.count(ctx, c.status.Load())
 	})
 	if err == nil {
 		rows := counted.(census)

@@ -28,6 +28,9 @@ type record struct {
 	id, key string // the schedule ID that it has or cancels, and its idempotency key
 	hasKey  bool
 	isEmpty bool
+	// route has the fields that choose its partition, as they are written.
+	route           string
+	cancels, recurs bool
 	// delay stands at text[delayFrom:delayTo]. It is 0 unless it is valid.
 	delay              time.Duration
 	delayFrom, delayTo int
@@ -53,6 +56,10 @@ func (p *parser) parse(from row) (record, error) {
 		case name == "idempotency_key":
 			r.hasKey = true
 			r.key, _, err = p.text()
+			return err
+		case name == "key", name == "key_base64", name == "partition":
+			raw, err := p.decoder.ReadValue()
+			r.route += name + string(raw)
 			return err
 		}
 		return p.decoder.SkipValue()
@@ -102,7 +109,9 @@ func (p *parser) option(r *record, name string) error {
 	text, length, err := p.text()
 	switch name {
 	case "id", "cancel":
-		r.id = text
+		r.id, r.cancels = text, name == "cancel"
+	case "cron", "every":
+		r.recurs = true
 	case "in":
 		r.delay, _ = timetext.ParseDelay(text) // The server explains an invalid one.
 		r.delayTo = int(p.decoder.InputOffset())

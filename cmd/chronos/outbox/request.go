@@ -33,6 +33,26 @@ func fitting(rows []row) []row {
 	return rows
 }
 
+// route is where the records of a request with one schedule ID go. The server has the same rule,
+// and refuses a request that breaks it.
+type route struct {
+	fields                  string
+	isUsed, isFixed, recurs bool
+}
+
+// join adds a record. It returns false if that might go to another partition than the earlier ones.
+func (to route) join(r *record) (route, bool) {
+	if to.isUsed && (to.recurs || r.recurs) {
+		return to, false
+	}
+	if r.cancels && r.route == "" { // It follows the others.
+		to.isUsed = true
+		return to, true
+	}
+	isSame := !to.isFixed || to.fields == r.route
+	return route{fields: r.route, isUsed: true, isFixed: true, recurs: r.recurs}, isSame
+}
+
 // request is the longest prefix of a queue's rows that may be sent together.
 type request struct {
 	records []record
@@ -46,7 +66,8 @@ type request struct {
 // newRequest takes at least the first row. No delay is shortened by more than waitedMax.
 func newRequest(queue string, rows []row, waitedMax time.Duration) (q request) {
 	var p parser
-	ids, keys := map[string]bool{}, map[string]bool{}
+	routes, keys := map[string]route{}, make(map[string]bool, len(rows))
+	q.records = make([]record, 0, len(rows))
 	for i, one := range rows {
 		r, err := p.parse(one)
 		if i == 0 && err == nil {
@@ -55,11 +76,15 @@ func newRequest(queue string, rows []row, waitedMax time.Duration) (q request) {
 		if i == 0 && err != nil {
 			return request{records: []record{r}, invalid: err}
 		}
-		// The partitions of a request append concurrently, so a repeated name would have no order.
-		if err != nil || ids[r.id] || keys[r.key] {
+		// The partitions of a request append concurrently, so a name has an order only within one.
+		joined, isInOrder := routes[r.id].join(&r)
+		if err != nil || !isInOrder || keys[r.key] {
 			break
 		}
-		ids[r.id], keys[r.key] = r.id != "", r.key != ""
+		if r.id != "" {
+			routes[r.id] = joined
+		}
+		keys[r.key] = r.key != ""
 		q.records = append(q.records, r)
 	}
 	// A single record goes without a list, so that its error names no index.

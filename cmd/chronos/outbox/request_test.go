@@ -47,10 +47,17 @@ func TestARequestChangesOnlyTheKeyAndTheDelay(t *testing.T) {
 	}
 }
 
-func TestARequestEndsBeforeARepeatedNameOrABadRow(t *testing.T) {
+func TestARequestEndsBeforeARowWithoutOrderOrABadOne(t *testing.T) {
 	const plain, add, keyed = `{"value":1}`, `{"schedule":{"id":"a"}}`, `{"idempotency_key":"a"}`
+	const cancel, routed = `{"schedule":{"cancel":"\u0061"}}`, `{"Key":"k","schedule":{"id":"a"}}`
+	const series = `{"schedule":{"id":"a","every":"1h"}}`
 	for _, texts := range [][]string{
-		{plain, plain, add, `{"schedule":{"cancel":"\u0061"}}`, plain},
+		{add, cancel, add, routed, plain},
+		{cancel, routed, cancel, add, plain},
+		{routed, plain, routed, `{"key":"l","schedule":{"cancel":"a"}}`, plain},
+		{add, add, add, `{"partition":0,"schedule":{"id":"a"}}`, plain},
+		{plain, plain, cancel, series, plain},
+		{series, plain, plain, cancel, plain},
 		{add, keyed, plain, keyed, plain},
 		{plain, plain, plain, `{"value":1}]}`, plain},
 		{plain, plain, plain, ``, plain},
