@@ -20,9 +20,6 @@ import (
 // PasswordUser is the only user that needs a password. A test has to create it.
 const PasswordUser = "forwarder"
 
-// newestEnv names the directory that .ci/postgres prints.
-const newestEnv = "CHRONOS_TEST_POSTGRES"
-
 // Server has the superuser postgres and the database shop. It keeps its data and its address across
 // restarts. Only the test's goroutine may call its methods.
 type Server struct {
@@ -45,14 +42,14 @@ func Start(tb testing.TB, flags ...string) *Server {
 	return prepare(tb, filepath.Dir(slices.Max(servers)), flags).create()
 }
 
-// StartNewest is like Start, for the newest PostgreSQL.
+// StartNewest is like Start, for the newest PostgreSQL. Debian's server is not on the PATH.
 func StartNewest(tb testing.TB, flags ...string) *Server {
 	tb.Helper()
-	bin := os.Getenv(newestEnv)
-	if bin == "" {
-		harness.Missing(tb, "the newest PostgreSQL is missing; export %s=$(.ci/postgres)", newestEnv)
+	server, err := exec.LookPath("postgres")
+	if err != nil {
+		harness.Missing(tb, "the newest PostgreSQL is missing; run PATH=$(.ci/postgres):$PATH")
 	}
-	return prepare(tb, bin, flags).create()
+	return prepare(tb, filepath.Dir(server), flags).create()
 }
 
 // prepare gives a server its address and an empty directory.
