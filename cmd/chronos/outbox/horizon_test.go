@@ -71,7 +71,8 @@ func TestAFloorPassesNoWaitingRow(t *testing.T) {
 			done.refused = append(done.refused, refusal{record: record{row: rows[i]}})
 		}
 		w := window{settled: c.settled}
-		if w.raise(rows, done, c.isEmptied); w.floor != c.want {
+		w.raise(rows, done, c.isEmptied)
+		if w.floor != c.want {
 			t.Errorf("%+v gives the floor %d", c, w.floor)
 		}
 	}
