@@ -208,8 +208,8 @@ var table = []step{
 		startedBy: `log/(space/|journal/|.*shortage)|timer/index/fs|replication/.*(disk|space|cleaner)`,
 	}),
 	suite("outbox", step{
-		tier: nightly, reads: libraries + `|docs/operate/outbox\.md`,
-		startedBy: `integration/support/postgres/|cmd/chronos/outbox|packaging/clients/.*outbox`,
+		tier: nightly, programs: []string{".ci/postgres"}, reads: libraries + `|docs/operate/outbox\.md`,
+		startedBy: `integration/support/postgres/|\.ci/postgres|cmd/chronos/(outbox|server/ingest/)|packaging/clients/.*(outbox|/_?rows?\.)`,
 	}),
 	{
 		name: "languages", tier: nightly, server: true,
