@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -76,14 +77,44 @@ func TestACommitThatWaitsComesLater(t *testing.T) {
 	})
 }
 
+// Django checks its constraints early in this way, for example when it loads data.
+func TestEarlyConstraintChecksKeepTheOrderOfRows(t *testing.T) {
+	const row = "INSERT INTO chronos_outbox (queue, record) SELECT 'jobs', nextval('inserts') FROM generate_series(1, 2)"
+	steps := []string{row, "SET CONSTRAINTS ALL IMMEDIATE", "SET CONSTRAINTS ALL DEFERRED", "SAVEPOINT a"}
+	onEachVersion(t, func(s *shop) {
+		s.sql("CREATE SEQUENCE inserts")
+		for choice := range 4 * 4 * 4 * 4 {
+			statements := []string{steps[choice%4], steps[choice/4%4], steps[choice/16%4], steps[choice/64]}
+			s.must(s.begin(s.admin, statements...).Commit(s.Context()))
+			s.sql("BEGIN;" + strings.Join(statements, ";") + "; COMMIT") // These share a statement_timestamp.
+			const misplaced = `SELECT count(*) FROM (SELECT record::int, lag(record::int) OVER (ORDER BY seq)
+				FROM chronos_outbox) r WHERE record < lag`
+			if s.number(misplaced) > 0 {
+				s.Fatalf("%q reorders rows", statements)
+			}
+		}
+	})
+}
+
+// The trigger must not wait for a time that the column never gets.
+func TestACommitEndsIfItsTimeIsNotStored(t *testing.T) {
+	s := newShop(t)
+	s.sql(`CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.created = OLD.created; RETURN NEW; END';
+		CREATE TRIGGER keep BEFORE UPDATE ON chronos_outbox FOR EACH ROW EXECUTE FUNCTION keep()`)
+	s.must(s.begin(s.admin, insertOf(`{"value":1}`)).Commit(s.Context()))
+	if n := s.number("SELECT seq FROM chronos_outbox"); n > 3 {
+		t.Errorf("the row has taken %d numbers", n)
+	}
+}
+
 // A transaction may have more rows than PostgreSQL has locks.
 func TestALargeTransactionKeepsItsOrder(t *testing.T) {
 	s := newShop(t)
 	s.addMany("jobs", "n::text", 20_000)
-	const misplaced = `SELECT count(*) FROM (SELECT record, created, row_number() OVER (ORDER BY seq) FROM chronos_outbox) r
-		WHERE record <> row_number::text OR NOT isfinite(created)`
+	const misplaced = `SELECT count(*) FROM (SELECT record, row_number() OVER (ORDER BY seq) FROM chronos_outbox) r
+		WHERE record <> row_number::text`
 	if n := s.number(misplaced); n > 0 {
-		t.Errorf("%d rows have a wrong number or time", n)
+		t.Errorf("%d rows have a wrong number", n)
 	}
 }
 

@@ -70,21 +70,25 @@ BEGIN
   LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off AS $$
   DECLARE
     is_announced boolean;
+    called       timestamptz := greatest(clock_timestamp(), statement_timestamp());  -- The clock can step back.
   BEGIN
-    IF TG_OP = 'INSERT' OR NEW.created = 'infinity' THEN
+    IF NEW.seq = OLD.seq THEN  -- The row is only moved to another queue.
+      RETURN NULL;
+    ELSIF TG_OP = 'INSERT' OR pg_trigger_depth() > 1
+        OR NEW.created < statement_timestamp() AND NEW.created <> OLD.created THEN
+      IF pg_trigger_depth() > 1 THEN  -- SET CONSTRAINTS has made the trigger immediate.
+        SET CONSTRAINTS chronos_outbox_commit DEFERRED;
+      END IF;
       -- The lock excludes nobody. It shows forwarders that a number is taken, but not visible yet.
       is_announced := pg_try_advisory_xact_lock_shared(TG_RELID::int, pg_current_xact_id()::text::bigint::bit(32)::int);
-      -- Setting queue fires the trigger again, after the deferred constraints.
-      UPDATE chronos_outbox SET queue = queue, seq = DEFAULT, created = DEFAULT WHERE ctid = NEW.ctid;
+      -- Setting queue fires the trigger again, after the deferred constraints. If that happens in a later
+      -- statement, this one was not the commit, and the row starts over, unless its time cannot be changed.
+      UPDATE chronos_outbox SET queue = queue, seq = DEFAULT, created = called WHERE ctid = NEW.ctid;
       IF NOT FOUND THEN  -- The transaction has changed its row.
-        UPDATE chronos_outbox SET queue = queue, seq = DEFAULT, created = DEFAULT WHERE seq = NEW.seq;
+        UPDATE chronos_outbox SET queue = queue, seq = DEFAULT, created = called WHERE seq = NEW.seq;
       END IF;
-    ELSIF pg_trigger_depth() > 1 AND NEW.seq <> OLD.seq THEN
-      -- SET CONSTRAINTS ALL IMMEDIATE has fired the trigger early, so it starts over at the commit.
-      SET CONSTRAINTS chronos_outbox_commit DEFERRED;
-      UPDATE chronos_outbox SET queue = queue, created = 'infinity' WHERE ctid = NEW.ctid;
-    ELSIF NEW.seq <> OLD.seq AND (NEW.seq <> pg_sequence_last_value(TG_ARGV[1]::regclass)
-        OR NEW.created < clock_timestamp() - interval '0.1 s') THEN
+    ELSIF NEW.seq <> pg_sequence_last_value(TG_ARGV[1]::regclass)
+        OR NEW.created < called - interval '0.1 s' THEN
       -- A constraint may have waited for another commit, which this one must follow.
       UPDATE chronos_outbox SET seq = DEFAULT, created = DEFAULT WHERE ctid = NEW.ctid;
       IF NOT FOUND THEN
