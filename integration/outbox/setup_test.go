@@ -33,6 +33,7 @@ func TestAForwarderThatCannotWorkSaysSo(t *testing.T) {
 				"CREATE TRIGGER keep BEFORE DELETE ON chronos_outbox FOR EACH ROW EXECUTE FUNCTION skip();" +
 					insertOf(`{"value":5}`), "keeps the forwarder from deleting", "DROP TRIGGER keep ON chronos_outbox",
 			},
+			{table + "ALTER seq SET CACHE 20", "SET CACHE 1", table + "ALTER seq SET CACHE 1"},
 			{
 				table + "DISABLE TRIGGER USER;" + strings.Replace(schema, "number(2,", "number(3,", 1), "has version 3",
 				"DROP TRIGGER chronos_outbox_commit ON chronos_outbox;" + schema,

@@ -24,7 +24,9 @@ UPDATE chronos_outbox SET error = record, id_hash = seq, overtaken = overtaken W
 // setupSQL returns no row without a working trigger. A forced policy binds the trigger too.
 const setupSQL = `SELECT coalesce(substring(encode(tgargs, 'escape') FROM '^[0-9]+')::int, 1),
   coalesce(has_sequence_privilege(pg_get_serial_sequence('chronos_outbox', 'seq'), 'SELECT'), false),
-  relrowsecurity AND relforcerowsecurity AND NOT (rolsuper OR rolbypassrls)
+  relrowsecurity AND relforcerowsecurity AND NOT (rolsuper OR rolbypassrls),
+  EXISTS (SELECT FROM pg_sequence
+    WHERE seqrelid = pg_get_serial_sequence('chronos_outbox', 'seq')::regclass AND seqcache > 1)
 FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid
   JOIN pg_proc p ON p.oid = tgfoid JOIN pg_roles r ON r.oid = proowner
 WHERE tgrelid = 'chronos_outbox'::regclass AND tgname = 'chronos_outbox_commit'
@@ -39,8 +41,8 @@ var (
 
 // setup is what the catalog says about the table.
 type setup struct {
-	version                                    int
-	hasTrigger, readsSequence, isTriggerHidden bool
+	version                                                   int
+	hasTrigger, readsSequence, isTriggerHidden, cachesNumbers bool
 }
 
 // problem returns what keeps rows from getting their order. A running forwarder still sends them.
@@ -52,6 +54,9 @@ func (s setup) problem() error {
 	case s.isTriggerHidden:
 		return fmt.Errorf("%w: row-level security could hide rows from the trigger that orders them; "+
 			"run ALTER TABLE chronos_outbox NO FORCE ROW LEVEL SECURITY", errSetup)
+	case s.cachesNumbers:
+		return fmt.Errorf("%w: each session takes numbers ahead, so rows lose their order; "+
+			"run ALTER TABLE chronos_outbox ALTER seq SET CACHE 1", errSetup)
 	}
 	return nil
 }
@@ -78,7 +83,8 @@ func (t table) inspect(ctx context.Context) (s setup, _ error) {
 		if _, err := tx.Exec(ctx, accessSQL); err != nil {
 			return err
 		}
-		err := tx.QueryRow(ctx, setupSQL).Scan(&s.version, &s.readsSequence, &s.isTriggerHidden)
+		err := tx.QueryRow(ctx, setupSQL).
+			Scan(&s.version, &s.readsSequence, &s.isTriggerHidden, &s.cachesNumbers)
 		s.hasTrigger = err == nil
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
