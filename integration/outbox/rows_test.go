@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
+	"github.com/chronosdb/chronosdb/integration/support/postgres"
 )
 
 func TestRowsArriveInTheOrderOfTheirCommits(t *testing.T) {
@@ -118,7 +119,22 @@ func TestARetriedRowCannotUndoALaterOne(t *testing.T) {
 }
 
 func TestRepeatedIDsShareARequest(t *testing.T) {
-	s := newShop(t)
+	if requests := newShop(t).forwardRepeatedIDs(); requests != 1 {
+		t.Errorf("the rows have taken %d requests", requests)
+	}
+}
+
+// Version 0.7.0 refuses a batch that repeats an ID, which must refuse no row.
+func TestRepeatedIDsReachTheReleasedServer(t *testing.T) {
+	harness.Parallel(t)
+	released := harness.Prepare(t, harness.Options{})
+	released.UseBinary(harness.BuildReleased(t, releasedCommit))
+	released.Up()
+	openShop(t, postgres.Start(t, "--fsync=off"), []*harness.Server{released}).forwardRepeatedIDs()
+}
+
+// forwardRepeatedIDs checks that each ID ends with its last row, and returns the number of requests.
+func (s *shop) forwardRepeatedIDs() int64 {
 	s.chronos("queue", "create", "jobs", "--partitions", "6")
 	// Each of 20 IDs is added and postponed, with a key or without, and cancelled in every third round.
 	s.addMany("jobs", `CASE WHEN (n - 1) / 20 % 3 = n % 20 % 3 THEN format('{"schedule":{"cancel":"%s"}}', n % 20)
@@ -141,9 +157,10 @@ func TestRepeatedIDsShareARequest(t *testing.T) {
 			want[strconv.Itoa(id)] = []string{strconv.Itoa(n)}
 		}
 	}
-	if got := s.pendingValues("jobs"); fmt.Sprint(got) != fmt.Sprint(want) || requests.Load() != 1 {
-		t.Errorf("%d requests have left %v, want %v", requests.Load(), got, want)
+	if got := s.pendingValues("jobs"); fmt.Sprint(got) != fmt.Sprint(want) {
+		s.Errorf("the pending jobs are %v, want %v", got, want)
 	}
+	return requests.Load()
 }
 
 func TestAQueueDelaysOnlyItsOwnRows(t *testing.T) {

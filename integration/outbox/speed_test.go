@@ -19,6 +19,11 @@ import (
 func newSyncingShop(b *testing.B, flags ...string) *shop {
 	s := openShop(b, postgres.Start(b, flags...), oneBroker(b))
 	s.chronos("queue", "create", "jobs")
+	// A database in use recycles its WAL files. A new one stops all commits to fill each with zeros.
+	for range 3 {
+		s.sql("SELECT pg_logical_emit_message(true, '', ''), pg_switch_wal()")
+	}
+	s.sql("CHECKPOINT")
 	b.ReportMetric(0, "ns/op")
 	return s
 }
@@ -30,7 +35,10 @@ const jobSQL = `format('{"idempotency_key":"%s","value":"%s"`
 // would take much of the processors.
 func (s *shop) awaitLastRow() {
 	last := s.number("SELECT last_value FROM chronos_outbox_seq_seq")
-	for s.number("SELECT count(*) FROM chronos_outbox WHERE seq = $1", last) > 0 {
+	for began := time.Now(); s.number("SELECT count(*) FROM chronos_outbox WHERE seq = $1", last) > 0; {
+		if time.Since(began) > waitMax {
+			s.Fatal("the last row still waits")
+		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
@@ -104,7 +112,7 @@ func percentile(took []time.Duration, percent int) float64 {
 // BenchmarkLatency times a row from when its commit should begin until a consumer has it. It also
 // times the commits beside that forwarder, and does all that with version 0.7.0's table and forwarder.
 func BenchmarkLatency(b *testing.B) {
-	const count, warmUp = 7000, 1000 // The first commits open the connections.
+	const count, warmUp = 12_000, 1000 // The first commits open the connections. The others include a sweep.
 	for _, version := range []string{"current", "0.7.0"} {
 		b.Run(version, func(b *testing.B) {
 			s := newSyncingShop(b)
@@ -142,6 +150,8 @@ func BenchmarkLatency(b *testing.B) {
 			b.ReportMetric(percentile(took, 50), "p50-ms")
 			b.ReportMetric(percentile(took, 99), "p99-ms")
 			b.ReportMetric(percentile(commits, 50), "commit-p50-ms")
+			b.ReportMetric(percentile(commits, 99), "commit-p99-ms")
+			b.ReportMetric(slices.Max(commits).Seconds()*1000, "commit-max-ms")
 		})
 	}
 }
