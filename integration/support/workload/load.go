@@ -296,8 +296,9 @@ func (w *World) newCopier(ctx context.Context) (*kgo.GroupTransactSession, error
 
 func (w *World) copyOnce(session *kgo.GroupTransactSession, n int) (isCommitted bool, err error) {
 	ctx := w.Ctx
-	// kgo does not abandon a request in flight.
-	defer context.AfterFunc(w.clientsCtx, session.Client().Close)()
+	// Once its context has ended, kgo neither abandons a request in flight nor fails the records that
+	// it has buffered.
+	defer context.AfterFunc(ctx, session.Client().Close)()
 	fetches := session.PollFetches(ctx)
 	w.checkFetchErrors(fetches)
 	if fetches.NumRecords() == 0 {
