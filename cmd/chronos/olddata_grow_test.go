@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
@@ -84,7 +83,7 @@ func growOld(t *testing.T) *grownCluster {
 // one until the test ends, also against other processes.
 func freeAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
-	for port := 10_000 + rand.IntN(9000); len(addrs) < n; port++ {
+	for port := 10_000 + os.Getpid()%9000; len(addrs) < n; port++ {
 		addr := fmt.Sprint("127.0.0.1:", port)
 		hold, err := net.ListenPacket("udp", addr)
 		var probe net.Listener
