@@ -12,11 +12,12 @@ import (
 const (
 	modulePath    = "github.com/chronosdb/chronosdb/"
 	serverPackage = "cmd/chronos"
-	// common matches the inputs of all steps. The table is not among them, because the hash of a
-	// step has its own row.
-	common pattern = `go\.(mod|sum)$|Makefile$|\.ci/(goenv|install|run|test)$`
-	driver         = "integration/steps"
+	driver        = "integration/steps"
 )
+
+// common matches the inputs of all steps, besides the driver. The table is not among them, because
+// the hash of a step has its own row.
+const common pattern = `go\.(mod|sum)$|Makefile$|\.ci/(goenv|install|run|test)$`
 
 // A tree is the state of a checkout, with its uncommitted changes.
 type tree struct {
