@@ -62,6 +62,7 @@ func (o Options) Check() error {
 type bucket struct {
 	client     *minio.Core
 	keys       *credentials.Credentials
+	ring       *keyring // behind keys
 	clock      clock.Clock
 	endpoint   *url.URL
 	region     string
@@ -96,7 +97,7 @@ func Open(ctx context.Context, o Options) (objectstore.Store, error) {
 		return nil, err
 	}
 	ring, transport := &keyring{options: o}, watchdog{newTransport(s.roots), o.Clock}
-	b.keys = credentials.New(ring)
+	b.ring, b.keys = ring, credentials.New(ring)
 	if _, err := b.keys.GetWithContext(&credentials.CredContext{Context: ctx}); err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -30,6 +31,8 @@ const (
 	metadataTimeout = 2 * time.Second
 	// roleTimeout limits a request to any other service for credentials.
 	roleTimeout = 30 * time.Second
+	// renewalPause is the time from a failed renewal to the next, while the old keys serve.
+	renewalPause = time.Minute
 )
 
 var errCredentials = errors.New("get credentials")
@@ -37,9 +40,12 @@ var errCredentials = errors.New("get credentials")
 // keyring gives minio-go the credentials that Amazon's SDK finds. minio-go caches them, and calls
 // the methods under its lock. Each renewal reads the settings anew, because files get rewritten.
 type keyring struct {
-	options Options
-	source  string    // where the first credentials came from, and all later ones must
-	renewAt time.Time // zero if the credentials do not expire
+	options   Options
+	source    string // where the first credentials came from, and all later ones must
+	keys      credentials.Value
+	expiresAt time.Time   // zero if the keys do not expire
+	renewAt   time.Time   // likewise
+	isRefused atomic.Bool // S3 has refused the keys; any goroutine may set it
 }
 
 func (k *keyring) IsExpired() bool {
@@ -50,9 +56,29 @@ func (k *keyring) Retrieve() (credentials.Value, error) {
 	return k.RetrieveWithCredContext(&credentials.CredContext{})
 }
 
+// RetrieveWithCredContext renews the keys. If that fails, the old ones serve while they are valid.
 func (k *keyring) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	err := k.renew(cmp.Or(c.Context, context.Background()))
+	if err == nil {
+		k.isRefused.Store(false)
+		return k.keys, nil
+	}
+	now := k.options.Clock.Now()
+	left := k.expiresAt.Sub(now)
+	if k.source == instanceRole {
+		// While the metadata service is down, Amazon accepts its last keys beyond their expiry.
+		left = renewalPause
+	}
+	if k.expiresAt.IsZero() || left <= 0 || k.isRefused.Load() {
+		return credentials.Value{}, err
+	}
+	k.renewAt = now.Add(min(left, renewalPause))
+	return k.keys, nil
+}
+
+func (k *keyring) renew(ctx context.Context) error {
 	isFirst := k.source == ""
-	keys, err := k.fetch(cmp.Or(c.Context, context.Background()))
+	keys, err := k.fetch(ctx)
 	if p, ok := errors.AsType[*processcreds.ProviderError](err); ok {
 		// The SDK's text quotes the process's output, with the secret key.
 		err = fmt.Errorf("credential_process: %w", cmp.Or(errors.Unwrap(p.Err), p.Err))
@@ -64,22 +90,23 @@ func (k *keyring) RetrieveWithCredContext(c *credentials.CredContext) (credentia
 	}
 	switch {
 	case err != nil && k.source == "":
-		return credentials.Value{}, fmt.Errorf("%w: %w", objectstore.ErrDenied, err)
+		return fmt.Errorf("%w: %w", objectstore.ErrDenied, err)
 	case err != nil && isFirst && k.source == instanceRole:
-		return credentials.Value{}, fmt.Errorf("%w: found no credentials for S3; %s, or AWS_PROFILE "+
+		return fmt.Errorf("%w: found no credentials for S3; %s, or AWS_PROFILE "+
 			"(no instance role: %w)", objectstore.ErrDenied, setKeys, err)
 	case err != nil:
-		return credentials.Value{}, fmt.Errorf("%w from %s: %w", errCredentials, k.source, err)
+		return fmt.Errorf("%w from %s: %w", errCredentials, k.source, err)
 	}
-	k.renewAt = time.Time{}
+	k.expiresAt, k.renewAt = time.Time{}, time.Time{}
 	if keys.CanExpire {
 		now := k.options.Clock.Now()
-		k.renewAt = now.Add(keys.Expires.Sub(now) / 5 * 4)
+		k.expiresAt, k.renewAt = keys.Expires, now.Add(keys.Expires.Sub(now)/5*4)
 	}
-	return credentials.Value{
+	k.keys = credentials.Value{
 		AccessKeyID: id, SecretAccessKey: secret, SessionToken: strings.TrimSpace(keys.SessionToken),
 		SignerType: credentials.SignatureV4,
-	}, nil
+	}
+	return nil
 }
 
 // fetch asks the first source that is configured. If that fails, it tries no other.

@@ -66,6 +66,68 @@ func TestRoleIsRenewed(t *testing.T) {
 	}
 }
 
+func TestKeysOutlastAFailedRenewal(t *testing.T) {
+	for name, c := range map[string]struct {
+		variable, path string
+		end            func(m *mock) // of the first keys, which are 50 of their 60 minutes old
+	}{
+		"until their expiry": {"AWS_CONTAINER_CREDENTIALS_FULL_URI", "/keys", func(m *mock) {
+			m.clock.Advance(10 * time.Minute)
+		}},
+		"until S3 refuses them": {"AWS_CONTAINER_CREDENTIALS_FULL_URI", "/keys", func(m *mock) {
+			m.play(refuse(400, "ExpiredToken"))
+		}},
+		"an instance's, also beyond their expiry": {"AWS_EC2_METADATA_SERVICE_ENDPOINT", "", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, mux := newMock(t, httptest.NewServer), http.NewServeMux()
+			var requests atomic.Int32
+			var isDown atomic.Bool
+			mux.Handle("PUT /latest/api/token", reply(200, "token"))
+			mux.Handle("/latest/meta-data/iam/security-credentials/{$}", reply(200, "role"))
+			mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+				if n := requests.Add(1); isDown.Load() {
+					w.WriteHeader(http.StatusNotFound)
+				} else {
+					fmt.Fprintf(w, `{"Code": "Success", "AccessKeyId": "key%d", "SecretAccessKey": "hidden", "Expiration": %q}`,
+						n, m.clock.Now().Add(time.Hour).Format(time.RFC3339))
+				}
+			})
+			role := httptest.NewServer(mux)
+			defer role.Close()
+			isolate(t)
+			t.Setenv("AWS_EC2_METADATA_DISABLED", "false")
+			t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", role.URL)
+			t.Setenv(c.variable, role.URL+c.path)
+			s, err := Open(t.Context(), m.options())
+			must(t, err)
+
+			isDown.Store(true)
+			m.clock.Advance(50 * time.Minute)
+			for _, object := range []string{"a", "b"} {
+				must(t, s.Put(t.Context(), object, nil))
+				m.wantKey(t, "key1")
+			}
+			if n := requests.Load(); n != 2 {
+				t.Errorf("the source has got %d requests, want one at the start and one renewal", n)
+			}
+			if c.end == nil {
+				m.clock.Advance(time.Hour)
+				must(t, s.Put(t.Context(), "c", nil))
+				m.wantKey(t, "key1")
+			} else {
+				c.end(m)
+				wantError(t, s.Put(t.Context(), "c", nil), "get credentials from the container's role")
+			}
+
+			isDown.Store(false)
+			m.clock.Advance(renewalPause)
+			must(t, s.Put(t.Context(), "d", nil))
+			m.wantKey(t, fmt.Sprint("key", requests.Load()))
+		})
+	}
+}
+
 func TestRewrittenProfile(t *testing.T) {
 	m, roles, path := newMock(t, httptest.NewServer), startRoles(t), writeFile(t, "")
 	isolate(t)

@@ -46,6 +46,7 @@ func (b *bucket) renewing(try func() error) error {
 	switch responseOf(err).Code {
 	case "ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidAccessKeyId",
 		"SignatureDoesNotMatch":
+		b.ring.isRefused.Store(true)
 		b.keys.Expire()
 		return try()
 	}

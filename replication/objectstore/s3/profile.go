@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"regexp"
 	"strings"
 
@@ -85,10 +86,20 @@ func (p profile) checkFile(files vfs.FS, path, name string) error {
 		return fmt.Errorf("read the AWS profiles: %w", err)
 	}
 	var section string
+	valueIndent := math.MaxInt // A line that is indented further continues the value above it.
 	for i, line := range strings.Split(string(text), "\n") {
 		names := profileLine.FindStringSubmatch(line)
+		indent := len(line) - len(strings.TrimLeft(line, " \t"))
+		if names == nil && indent > valueIndent {
+			continue
+		}
 		if names == nil { // The line is not quoted, because it may hold a secret key.
 			return fmt.Errorf("line %d of %s is neither [PROFILE] nor NAME = VALUE", i+1, path)
+		}
+		if hasValue := strings.TrimSpace(line[len(names[0]):]) != ""; names[2] != "" && hasValue {
+			valueIndent = min(valueIndent, indent)
+		} else if names[1]+names[2] != "" {
+			valueIndent = math.MaxInt
 		}
 		if section = cmp.Or(names[1], section); section == name {
 			p.mentions[strings.ToLower(names[2])] = true

@@ -64,10 +64,27 @@ func TestSettings(t *testing.T) {
 }
 
 // TestNoOtherDestination only resolves the settings. The SDK alone would choose Amazon in each case.
+func TestAValueMayContinueInIndentedLines(t *testing.T) {
+	isolate(t)
+	for _, text := range []string{
+		"[profile other]\ncredential_process = keys\n    --role=a\n    --account 7\n[default]\n",
+		"[default]\r\nnote = one\r\n# two\r\n\r\n\tthree and four\r\n",
+	} {
+		t.Setenv("AWS_CONFIG_FILE", writeFile(t, text+"endpoint_url = http://own.test\n"))
+		s, err := loadSettings(t.Context(), Options{FS: vfs.OS()})
+		if err != nil || s.endpoint.Host != "own.test" {
+			t.Errorf("%q gives the endpoint %v (%v)", text, s.endpoint, err)
+		}
+	}
+}
+
 func TestNoOtherDestination(t *testing.T) {
 	isolate(t)
 	for path, text := range map[string]string{
 		writeFile(t, "[default]\nendpoint_url http://own.test\n"):           "line 2 of",
+		writeFile(t, "[default]\n a = b\n endpoint_url http://own.test\n"):  "line 3 of",
+		writeFile(t, "[default]\na = b\ns3 =\n endpoint_url own.test\n"):    "line 4 of",
+		writeFile(t, "[a]\na = b\n[default]\n endpoint_url own.test\n"):     "line 4 of",
 		writeFile(t, "[default\nendpoint_url = http://own.test\n"):          "line 1 of",
 		writeFile(t, "\ufeff[default]\nendpoint_url = http://own.test\n"):   "line 1 of",
 		writeFile(t, "[default]\ns3 =\n  endpoint_url = http://own.test\n"): "empty or misplaced",
