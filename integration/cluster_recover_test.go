@@ -19,8 +19,8 @@ func TestTwoOfThreeDisksAreLost(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, 3)
 	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
-	d.wantOutput("the cluster is at feature level 7", "cluster upgrade")
-	d.wantOutput("feature level 7\nnothing was changed", "cluster upgrade --dry-run")
+	d.wantOutput("the cluster is at feature level 8", "cluster upgrade")
+	d.wantOutput("feature level 8\nnothing was changed", "cluster upgrade --dry-run")
 	d.wantOutput("3 partitions", "topic create orders --partitions 3")
 	d.awaitOutput("all replicas are in sync", "cluster status")
 	// This client keeps the leader epochs and the producer ID from before the loss.

@@ -69,15 +69,20 @@ func (s *Schedule) Fact(key string) (value []byte, ok bool, _ error) {
 		if errors.Is(err, ErrSettled) && tries < factTriesMax {
 			continue
 		}
-		var rec batch.Record
 		if err == nil {
-			rec, _, err = batch.ParseRecord(raw)
+			value, err = valueOfFact(&f, raw)
 		}
-		if err == nil && string(rec.Key) != key {
-			err = fmt.Errorf("%w: staging offset %d has another fact", index.ErrFailed, f.Entry.Offset)
-		}
-		return rec.Value, err == nil, err
+		return value, err == nil, err
 	}
+}
+
+// valueOfFact returns the value in the record of a large fact.
+func valueOfFact(f *index.Fact, raw []byte) ([]byte, error) {
+	rec, _, err := batch.ParseRecord(raw)
+	if err == nil && string(rec.Key) != f.Key {
+		err = fmt.Errorf("%w: staging offset %d has another fact", index.ErrFailed, f.Entry.Offset)
+	}
+	return rec.Value, err
 }
 
 // FactKeys calls fn with the ascending keys in [from, to) that the index has, until fn returns

@@ -22,16 +22,10 @@ var errRelocated = errors.New("record was relocated within its batch")
 // readRecord reads and verifies an entry's record, searching the batch if the record was relocated.
 // It returns ErrSettled if the record is no longer in the staging log.
 func (s *Schedule) readRecord(e *entry.Entry) ([]byte, staging.Decision, error) {
-	rec, err := s.stagingLog.ReadWithin(nil, e.Base(), int(e.At), int(e.Length))
-	if err == nil && staging.IsAt(e, rec) {
-		if d, err := staging.CheckRecord(rec); err == nil {
-			return rec, d, nil
-		}
+	rec, d, err := s.readInPlace(e)
+	if err != nil || rec != nil {
+		return rec, d, err
 	}
-	if err != nil && !errors.Is(err, log.ErrOffsetOutOfRange) {
-		return nil, staging.Decision{}, fmt.Errorf("read staging offset %d: %w", e.Offset, err)
-	}
-	rec = nil
 	if e.Offset >= s.stagingLog.Start() {
 		err = s.stagingLog.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
 			rec = bytes.Clone(staging.SearchRecord(b, e))
@@ -44,8 +38,22 @@ func (s *Schedule) readRecord(e *entry.Entry) ([]byte, staging.Decision, error) 
 	if rec == nil {
 		return nil, staging.Decision{}, fmt.Errorf("%w: %s", ErrSettled, e.Position)
 	}
-	d, err := staging.CheckRecord(rec)
+	d, err = staging.CheckRecord(rec)
 	return rec, d, err
+}
+
+// readInPlace returns nil if a record is not at the byte position in its entry.
+func (s *Schedule) readInPlace(e *entry.Entry) ([]byte, staging.Decision, error) {
+	rec, err := s.stagingLog.ReadWithin(nil, e.Base(), int(e.At), int(e.Length))
+	if err == nil && staging.IsAt(e, rec) {
+		if d, err := staging.CheckRecord(rec); err == nil {
+			return rec, d, nil
+		}
+	}
+	if err != nil && !errors.Is(err, log.ErrOffsetOutOfRange) {
+		return nil, staging.Decision{}, fmt.Errorf("read staging offset %d: %w", e.Offset, err)
+	}
+	return nil, staging.Decision{}, nil
 }
 
 // decisionAt reads a record's decision, the header with its due time and options, from the staging

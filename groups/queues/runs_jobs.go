@@ -106,8 +106,10 @@ func (n *Node) CommitRuns(
 	if err != nil {
 		return nil, err
 	}
-	return callHomes(ctx, n, commitRunsCall, all,
-		func(c *RunCommit) share.Partition { return homeOf(t, c.ID) })
+	return n.gateRestarts(ctx, all, func(all []RunCommit) ([]run.Result, error) {
+		return callHomes(ctx, n, commitRunsCall, all,
+			func(c *RunCommit) share.Partition { return homeOf(t, c.ID) })
+	})
 }
 
 func (n *Node) handleCommits(

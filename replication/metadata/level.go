@@ -5,7 +5,7 @@ import "fmt"
 // FeatureLevel is the highest level that this version reads and writes. A single node and a new
 // cluster run at it. An upgraded cluster reaches it by an operator's command, which ends the way
 // back to the previous release.
-const FeatureLevel = 7
+const FeatureLevel = 8
 
 // LowestLevel is the lowest level at which this version serves clients. It is that of version
 // 0.7.0, so nothing that 0.7.0 can read needs a Feature. A cluster below it raises itself as it
@@ -18,6 +18,10 @@ type Feature struct {
 	Level       int
 	Description string // the subject of "needs feature level"
 }
+
+// FeatureRestarts covers the commit that restarts a run, and all that follows from one. The first
+// release that no longer runs beside 0.7.0, which is 0.9.0 at the earliest, may delete it.
+var FeatureRestarts = Feature{8, "a restart"}
 
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }

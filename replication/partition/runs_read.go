@@ -3,12 +3,14 @@ package partition
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/run"
 )
@@ -40,7 +42,9 @@ func (r *Runs) read(
 	if err := r.awaitIndexed(ctx, l, v.otherEnd); err != nil {
 		return err
 	}
-	if err := fn(r.p.Schedule(), v); err != nil {
+	if err := fn(r.p.Schedule(), v); errors.Is(err, ctx.Err()) && err != nil {
+		return err // It is no fault of the disk.
+	} else if err != nil {
 		return cmp.Or(l.Check(), r.p.readError(err))
 	}
 	return l.Confirm(ctx)
@@ -70,13 +74,16 @@ func (r *Runs) view(lookups []run.Lookup) view {
 func (r *Runs) Load(
 	ctx context.Context, lookups []run.Lookup, bytesMax int64,
 ) (runs []*run.Run, _ error) {
-	err := r.read(ctx, lookups, func(facts run.Facts, v view) (err error) {
+	err := r.read(ctx, lookups, func(_ run.Facts, v view) (err error) {
 		for i := 0; i < len(lookups) && bytesMax > 0 && err == nil; i++ {
 			var one *run.Run
 			if c := v.copies[i]; c.Run != nil {
 				one = c.Load(lookups[i], v.now)
 			} else {
-				one, err = run.Load(facts, lookups[i], v.now)
+				err = r.p.Schedule().ViewFacts(ctx, func(facts *timer.FactView) (err error) {
+					one, err = run.Load(facts, lookups[i], v.now)
+					return err
+				})
 			}
 			runs = append(runs, one)
 			if one != nil {

@@ -169,6 +169,8 @@ type Index interface {
 	Fact(p PartitionNumber, key string) (Fact, error)
 	// FactKeys calls fn with the ascending keys in [from, to), until fn returns false.
 	FactKeys(p PartitionNumber, from, to string, fn func(key string) bool) error
+	// ViewFacts calls fn with a view that no later change affects. It is valid until fn returns.
+	ViewFacts(p PartitionNumber, fn func(v *FactView) error) error
 	// Summary returns the summary of the partition's due times. It is valid after Load or Drop, and
 	// stays the same object until the partition is deleted.
 	Summary(p PartitionNumber) *Summary

@@ -131,15 +131,19 @@ func (c *Commit) childCount() (n int) {
 }
 
 func (c *Commit) check() error {
-	switch entries := len(c.Values) + c.childCount() + len(c.timers()); {
+	entries := len(c.Values) + c.childCount() + len(c.timers())
+	goesOnWithRound := entries+len(c.Children) > 0 || c.Suspend != nil || c.End != nil ||
+		c.CancelsChildren
+	switch {
 	case entries > EntriesMax:
 		return fmt.Errorf("the commit has %d values, children and timers; send at most %d", entries,
 			EntriesMax)
 	case c.Suspend != nil && c.End != nil:
 		return errors.New("the commit both suspends and ends it")
-	case c.Failure != "" &&
-		(entries > 0 || c.Suspend != nil || c.End != nil || c.Progress != nil || c.CancelsChildren):
+	case c.Failure != "" && (goesOnWithRound || c.Progress != nil || c.Restart != nil):
 		return errors.New("the commit has more than a failure; send that alone")
+	case c.Restart != nil && goesOnWithRound:
+		return errors.New("the commit has more than a restart; only progress may go with that")
 	case c.Version < 0:
 		return errors.New("the version is negative")
 	case c.End != nil && (!c.End.State.HasEnded() || c.End.State == Terminated):
@@ -148,6 +152,9 @@ func (c *Commit) check() error {
 	err := checkValue("its progress", c.Progress, ProgressBytesMax)
 	if c.End != nil {
 		err = cmp.Or(err, checkValue("its result", c.End.Data, ValueBytesMax))
+	}
+	if c.Restart != nil {
+		err = cmp.Or(err, c.Restart.check())
 	}
 	for i := 0; i < len(c.Values) && err == nil; i++ {
 		err = c.Values[i].check()
@@ -159,6 +166,19 @@ func (c *Commit) check() error {
 		if err = cmp.Or(err, t.label().check()); err == nil && t.AfterMs < 0 {
 			err = fmt.Errorf("%s has a negative duration", t.label().describe())
 		}
+	}
+	return err
+}
+
+func (r *Restart) check() error {
+	if len(r.Consumed) > ValuesMax {
+		return fmt.Errorf("its restart consumes %d signals, and a run has at most %d values",
+			len(r.Consumed), ValuesMax)
+	}
+	err := checkValue("the data of its restart", r.Data, ValueBytesMax)
+	for i := 0; i < len(r.Consumed) && err == nil; i++ {
+		err = cmp.Or(checkName("the name of a consumed signal", r.Consumed[i].Name),
+			checkName("the key of a consumed signal", r.Consumed[i].Key))
 	}
 	return err
 }

@@ -40,11 +40,11 @@ type Change struct {
 func Decide(facts Facts, requests []Request, c Context) ([]Result, Change, error) {
 	x := &decision{Context: c, facts: facts, drafts: map[string]*draft{}, marks: map[int32]Stamp{}}
 	results := make([]Result, 0, len(requests))
-	for i := 0; i < len(requests) && x.err == nil && len(x.order) < workMax; i++ {
+	for i := 0; i < len(requests) && x.err == nil && x.hasRoom(); i++ {
 		r := &requests[i]
 		if err := r.Check(); err != nil {
 			results = append(results, Result{Outcome: Invalid, Detail: err.Error()})
-		} else if d := x.load(r.ID); d.hasRemains {
+		} else if d := x.load(r.ID); d.hasRemains || i > 0 && d.sharesWithRestart(r) {
 			break
 		} else if r.Source != nil && !x.advanceMark(r.Source) {
 			results = append(results, Result{Outcome: Duplicate})
@@ -54,6 +54,14 @@ func Decide(facts Facts, requests []Request, c Context) ([]Result, Change, error
 	}
 	x.finish()
 	return results, x.change, x.err
+}
+
+func (x *decision) hasRoom() bool { return len(x.order) < workMax && x.forgotten < workMax }
+
+// sharesWithRestart reports whether a request must wait for the next decision, because a restart is
+// the only one for its run.
+func (d *draft) sharesWithRestart(r *Request) bool {
+	return d.hasRestarted || d.isChanged && r.Op == OpCommit && r.Commit.Restart != nil
 }
 
 // advanceMark reports whether a forwarded request is new.
@@ -96,7 +104,9 @@ func (x *decision) apply(d *draft, r *Request) Result {
 		x.stall(d, r.Reason)
 		return done
 	case OpSweep:
-		if d.State == Open && d.Due < r.At {
+		if r.Key != "" {
+			x.sweepConsumed(d, r.Key)
+		} else if d.State == Open && d.Due < r.At {
 			x.setTurn(d, x.Now)
 			x.change.Repairs++
 		}
@@ -128,6 +138,9 @@ func (x *decision) begin(d *draft, workflow string, data json.RawMessage, at Uni
 	d.State, d.Workflow, d.StartedAt = Open, workflow, x.Now
 	argument := Label{Kind: KindData}
 	x.add(d, Value{Label: argument, Data: data})
+	if d.IsCancelled { // A cancellation ends a delay.
+		at = x.Now
+	}
 	x.setTurn(d, at)
 	d.IsDelayed = d.Due > x.Now
 	x.stallIfOverfull(d, argument)
@@ -135,9 +148,10 @@ func (x *decision) begin(d *draft, workflow string, data json.RawMessage, at Uni
 
 func (x *decision) signal(d *draft, r *Request) Result {
 	v := Value{Kind: KindSignal, Name: r.Name, Key: r.Key, Data: r.Data}
+	v.isForwarded = r.Source != nil && d.Round > 0
 	_, isKnown := x.find(d, v.Label)
 	switch {
-	case isKnown:
+	case isKnown || r.Source == nil && x.wasConsumed(d, v.Label):
 		return Result{Outcome: Duplicate}
 	case d.State.HasEnded():
 		return d.answer(Ended, "is %s, so it does not get %s", d.State, v.describe())
@@ -146,14 +160,19 @@ func (x *decision) signal(d *draft, r *Request) Result {
 	case r.Source == nil && (d.Count >= ValuesMax || d.Bytes+v.size() > BytesMax):
 		return d.answer(Full, "has no room for %s: %s", v.describe(), limitsText)
 	}
-	d.State = cmp.Or(d.State, Unstarted)
-	if d.State == Unstarted {
-		d.Due = x.Now + UnixMs(x.RetentionMs)
-	}
+	x.awaitStart(d)
 	x.add(d, v)
 	x.noteInput(d)
 	x.stallIfOverfull(d, v.Label)
 	return done
+}
+
+// awaitStart keeps the inputs of a run that has not started for the retention.
+func (x *decision) awaitStart(d *draft) {
+	d.State = cmp.Or(d.State, Unstarted)
+	if d.State == Unstarted {
+		d.Due = x.Now + UnixMs(x.RetentionMs)
+	}
 }
 
 // noteInput begins a new turn, unless the current one is due. Its worker may be running then, and
@@ -187,8 +206,10 @@ func (x *decision) resume(d *draft) {
 
 // interrupt cancels, retries or terminates a run.
 func (x *decision) interrupt(d *draft, r *Request) Result {
+	// No producer learns the result, and its start may still be on the way.
+	isKeptEarly := r.Op == OpCancel && r.Source != nil && !strings.HasPrefix(d.ID, childMark)
 	switch {
-	case !d.exists() || d.State == Unstarted:
+	case (!d.exists() || d.State == Unstarted) && !isKeptEarly:
 		return d.answer(Unknown, "has not started, or has expired")
 	case d.State.HasEnded():
 		return d.answer(Ended, "is %s", d.State)
@@ -215,6 +236,7 @@ func quote(text string) json.RawMessage {
 
 func (x *decision) cancel(d *draft, reason string) {
 	cancellation := Label{Kind: KindCancellation}
+	x.awaitStart(d)
 	x.add(d, Value{Label: cancellation, Data: quote(reason)})
 	d.IsCancelled, d.IsDelayed = true, false
 	if d.State == Stalled && !d.isOverfull() {
@@ -230,7 +252,7 @@ func (x *decision) cancelChildren(d *draft) {
 	}
 	prefix := childPrefix(&d.Head, x.Partition)
 	var ids []string
-	x.eachKey(HeadKey(prefix), func(key string) bool {
+	x.eachKeyIn(prefixRange(HeadKey(prefix)), func(key string) bool {
 		ids = append(ids, key[len(spaceHeads):])
 		return true
 	})
@@ -252,6 +274,9 @@ func (x *decision) end(d *draft, state State, result json.RawMessage) {
 	x.add(d, Value{Kind: KindResult, Data: result})
 	x.setTurn(d, entry.Never)
 	d.State, d.Reason = state, ""
+	if state == Failed {
+		d.Reason = errorOf(result)
+	}
 	x.change.Ended = append(x.change.Ended, d.ID)
 	x.cancelChildren(d)
 	x.setExpiry(d)

@@ -16,6 +16,9 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 	if d.State != Open || d.Turn == (Stamp{}) || d.Revision != c.Revision {
 		return d.answer(Lost, "has changed since the worker got it")
 	}
+	if c.Restart != nil {
+		return x.restart(d, c)
+	}
 	if err := x.checkCommit(d, c); err != nil {
 		return Result{Outcome: Invalid, Detail: fmt.Sprintf("run %q: %v", d.ID, err)}
 	}
@@ -47,6 +50,11 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 	} else if c.Suspend != nil {
 		x.suspend(d, c)
 	}
+	return x.committed(d, turn)
+}
+
+// committed stalls a run that a stored commit of a turn has filled, and returns the result.
+func (x *decision) committed(d *draft, turn Stamp) Result {
 	r := done
 	if d.State == Open && d.isOverfull() {
 		x.stallIfOverfull(d, d.added[len(d.added)-1].Label)
@@ -67,20 +75,29 @@ func (x *decision) resultOf(d *draft, e *End) json.RawMessage {
 	return cancellation.Data
 }
 
-// noteAttempt makes a step's latest failure the run's reason, until that step has its outcome.
+// noteAttempt makes a step's latest failure the run's reason, until that step has its outcome, or
+// the undos begin, after which it gets no further attempt.
 func (d *draft) noteAttempt(v *NewValue) {
 	if v.Call != CallStep || v.Kind == KindOutcome && d.Reason == "" {
 		return
 	}
+	prefix := fmt.Sprintf("step %q has failed: ", v.Name)
+	if v.Kind == KindOutcome && strings.HasPrefix(d.Reason, prefix) || v.Name == EndName {
+		d.Reason = ""
+	} else if v.Kind == KindFailure {
+		if text := errorOf(v.Data); text != "" {
+			d.Reason = prefix + text
+		}
+	}
+}
+
+// errorOf returns the beginning of the error in a failure or a result, or "" if it has none.
+func errorOf(data json.RawMessage) string {
 	var failure struct {
 		Error string `json:"error"`
 	}
-	prefix := fmt.Sprintf("step %q has failed: ", v.Name)
-	if v.Kind == KindOutcome && strings.HasPrefix(d.Reason, prefix) {
-		d.Reason = ""
-	} else if v.Kind == KindFailure && json.Unmarshal(v.Data, &failure) == nil && failure.Error != "" {
-		d.Reason = fmt.Sprintf("%s%.*s", prefix, failureRunesMax, failure.Error)
-	}
+	_ = json.Unmarshal(data, &failure) // A worker may store any JSON.
+	return fmt.Sprintf("%.*s", failureRunesMax, failure.Error)
 }
 
 // failureRunesMax keeps a head small. The value has the whole error.

@@ -44,6 +44,10 @@ func (h *home) FactKeys(from, to string, fn func(string) bool) error {
 	return nil
 }
 
+func (h *home) Scan(from, to string, fn func(string, []byte) bool) error {
+	return h.FactKeys(from, to, func(key string) bool { return fn(key, h.facts[key]) })
+}
+
 func (h *home) must(err error) {
 	h.t.Helper()
 	if err != nil {
@@ -58,8 +62,17 @@ func equal[T comparable](h *home, what string, got, want T) {
 	}
 }
 
-// do decides, stores the change, and checks the invariants.
-func (h *home) do(requests ...Request) []Result {
+// do applies requests in as many decisions as they need.
+func (h *home) do(requests ...Request) (all []Result) {
+	h.t.Helper()
+	for len(all) < len(requests) {
+		all = append(all, h.decide(requests[len(all):])...)
+	}
+	return all
+}
+
+// decide stores one change, and checks the invariants.
+func (h *home) decide(requests []Request) []Result {
 	h.t.Helper()
 	h.Stamp.Offset++
 	results, c, err := Decide(h, requests, h.Context)
@@ -148,7 +161,8 @@ func (h *home) checkInvariants() {
 	h.must(err)
 	equal(h, "counts", got, counts)
 	equal(h, "due keys", keys[spaceDue], len(ids))
-	equal(h, "values", keys[spaceValues], values)
+	equal(h, "values and consumed keys", keys[spaceValues], values+keys[spaceExpiries])
+	h.checkRounds()
 }
 
 // values returns the data of a run's values of one kind.
@@ -474,13 +488,16 @@ func (h *home) randomRequest(rng *rand.Rand) Request {
 	c := []Commit{
 		step(name, nil), sleep(name, rng.Int64N(500)), fork(name, rng.Int32N(3), 1+rng.IntN(2)), complete(name),
 		{Suspend: &Suspension{}},
-	}[rng.IntN(5)]
+		restart(name), restart(name, name),
+	}[rng.IntN(7)]
 	c.CancelsChildren = rng.IntN(8) == 0
 	all := []Request{
 		start(id), signal(id, name), op(OpCancel, id), op(OpRetry, id), op(OpTerminate, id), op(OpDelete, id),
 		{Op: OpStart, ID: id, Name: "flow", DelayMs: rng.Int64N(500)},
 		{Op: OpStall, ID: id, Turn: h.head(id).Turn},
 		{Op: OpSweep, ID: id, At: h.Now},
+		{Op: OpSweep, ID: id, Key: digestOf(SignalLabel{"paid", name}.label())},
+		h.forwarded(signal(id, name)), h.forwarded(op(OpCancel, id)),
 	}
 	all = append(all, slices.Repeat([]Request{h.commit(id, c)}, 7)...)
 	return all[rng.IntN(len(all))]

@@ -9,7 +9,8 @@
 //	record.go                      requests in Kafka records
 //	draft.go                       the runs that one decision changes
 //	decide.go, decide_commit.go    the rules
-//	read.go                        lookups and lists
+//	decide_restart.go              restarts, and the keys of consumed signals
+//	load.go, read.go               lookups and lists
 //
 // DESIGN.md has the invariants and the crash cases.
 package run

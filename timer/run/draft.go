@@ -5,15 +5,20 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// Facts reads the facts of a partition.
-type Facts interface {
+type factReader interface {
 	// Fact returns a value that the caller may keep, but must not change.
 	Fact(key string) (value []byte, ok bool, err error)
+}
+
+// Facts reads the facts of a partition.
+type Facts interface {
+	factReader
 	// FactKeys calls fn with the keys in [from, to) until fn returns false. Decide needs no order. For
 	// all other callers the keys must ascend.
 	FactKeys(from, to string, fn func(key string) bool) error
@@ -33,6 +38,9 @@ type draft struct {
 	// isWhole means that the run has no values besides copied and added.
 	isWhole bool
 	copied  []Value
+	// After a restart, forgotten has the keys of the round's values, and consumed the digests to keep.
+	hasRestarted bool
+	consumed     []string
 }
 
 // decision is the state of Decide. After err is set, its reads find nothing.
@@ -72,19 +80,26 @@ func (x *decision) load(id string) *draft {
 	return d
 }
 
-// eachKey calls fn with the stored keys that have a prefix, until it returns false.
-func (x *decision) eachKey(prefix string, fn func(key string) bool) {
-	x.err = cmp.Or(x.err, x.facts.FactKeys(prefix, endOf(prefix), fn))
+// eachKeyIn calls fn with the stored keys in a range, until it returns false.
+func (x *decision) eachKeyIn(r keyRange, fn func(key string) bool) {
+	err := x.facts.FactKeys(r.from, r.to, fn)
+	x.err = cmp.Or(x.err, err)
 }
 
 func (x *decision) forget(d *draft) {
 	if d.stored.exists() && !d.isForgotten {
-		x.eachKey(valuesKey(d.ID), func(key string) bool {
-			d.hasRemains = x.forgotten == workMax
-			if !d.hasRemains {
-				d.forgotten, x.forgotten = append(d.forgotten, key), x.forgotten+1
+		consumed := consumedKey(d.ID, "")
+		x.eachKeyIn(prefixRange(valuesKey(d.ID)), func(key string) bool {
+			d.hasRemains = x.forgotten >= workMax
+			if d.hasRemains {
+				return false
 			}
-			return !d.hasRemains
+			d.forgotten, x.forgotten = append(d.forgotten, key), x.forgotten+1
+			if digest, isConsumed := strings.CutPrefix(key, consumed); isConsumed {
+				expiry, _ := x.consumedUntil(d, digest)
+				d.forgotten = append(d.forgotten, expiryKey(expiry, digest, d.ID))
+			}
+			return true
 		})
 		slices.Sort(d.forgotten)
 	}
@@ -107,7 +122,10 @@ func (x *decision) find(d *draft, l Label) (v Value, ok bool) {
 	if d.isForgotten || d.isWhole {
 		return v, false
 	}
-	v, ok, err := readValue(x.facts, d.ID, valueKey(d.ID, l))
+	v, ok, err := readValue(x.facts, d.ID, d.keyOf(l))
+	if !ok && err == nil && l.Kind == KindSignal && d.shelves.olderCount > 0 {
+		v, ok, err = readValue(x.facts, d.ID, valueKey(d.ID, d.shelves.older, l))
+	}
 	x.err = cmp.Or(x.err, err)
 	return v, ok
 }
@@ -127,7 +145,7 @@ func (x *decision) add(d *draft, v Value) {
 	if d.places == nil {
 		d.places = map[Label]int{}
 	}
-	v.Sequence, v.At = d.Count, x.Now
+	v.Sequence, v.At, v.round = d.nextSequence(), x.Now, d.roundOf(v.Kind)
 	d.places[v.Label], d.added = len(d.added), append(d.added, v)
 	d.Count, d.Bytes = d.Count+1, d.Bytes+v.size()
 }
@@ -194,7 +212,12 @@ func (x *decision) store(d *draft) {
 		x.keep(dueKey(d.State, d.Due, d.ID), nil)
 	}
 	for i := range d.added {
-		x.keep(valueKey(d.ID, d.added[i].Label), d.added[i].encode())
+		x.keep(d.added[i].key(d.ID), d.added[i].encode())
+	}
+	expiry := x.Now + UnixMs(x.RetentionMs)
+	for _, digest := range d.consumed {
+		x.keep(consumedKey(d.ID, digest), encodeExpiry(expiry))
+		x.keep(expiryKey(expiry, digest, d.ID), nil)
 	}
 }
 

@@ -1,8 +1,8 @@
 package run
 
 import (
-	"encoding/binary"
 	"strconv"
+	"strings"
 )
 
 // Fact is one decoded fact, for tools that show a log. Exactly one of its pointers is set.
@@ -14,6 +14,8 @@ type Fact struct {
 	Due    *Head
 	Mark   *Source
 	Counts *Counts
+	// Expiry is that of a consumed key, which has two facts.
+	Expiry *UnixMs
 }
 
 // DecodeFact accepts any bytes. Its result is of no use after an error.
@@ -27,11 +29,17 @@ func DecodeFact(key string, value []byte) (Fact, error) {
 		return Fact{ID: rest, Head: &h}, err
 	case space == spaceValues && rest != "" && len(rest) > int(rest[0]):
 		id := rest[1 : 1+int(rest[0])]
+		if strings.HasPrefix(key, consumedKey(id, "")) {
+			expiry, err := decodeExpiry(value)
+			return Fact{ID: id, Expiry: &expiry}, err
+		}
 		v, err := decodeValue(key[len(valuesKey(id)):], value)
 		return Fact{ID: id, Value: &v}, err
 	case space == spaceDue && len(key) > dueKeyBytes && int(rest[0]) < len(States):
-		due := UnixMs(binary.BigEndian.Uint64([]byte(rest[1:])) ^ 1<<63)
+		due := readTime(rest[1:])
 		return Fact{ID: key[dueKeyBytes:], Due: &Head{State: States[rest[0]], Due: due}}, nil
+	case space == spaceExpiries && len(key) > expiryKeyBytes:
+		return Fact{ID: key[expiryKeyBytes:], Expiry: new(readTime(rest))}, nil
 	case space == spaceMarks:
 		partition, err := strconv.ParseInt(rest, 10, 32)
 		if err != nil {

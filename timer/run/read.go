@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-func readHead(facts Facts, id string) (Head, error) {
+func readHead(facts factReader, id string) (Head, error) {
 	value, ok, err := facts.Fact(HeadKey(id))
 	if !ok {
 		return Head{ID: id}, err
@@ -22,7 +21,7 @@ func readHead(facts Facts, id string) (Head, error) {
 	return h, nil
 }
 
-func readValue(facts Facts, id, key string) (v Value, ok bool, _ error) {
+func readValue(facts factReader, id, key string) (v Value, ok bool, _ error) {
 	value, ok, err := facts.Fact(key)
 	if !ok {
 		return v, false, err
@@ -41,71 +40,6 @@ func Count(facts Facts) (Counts, error) {
 		return Counts{}, err
 	}
 	return decodeCounts(value)
-}
-
-// Lookup names a run, and the values to read of it.
-type Lookup struct {
-	ID string `json:"id"`
-	// WantsAll asks for all values, and not only for the cancellation and the result.
-	WantsAll bool `json:"all,omitempty"`
-	// Turn, if set, makes a run count as absent unless that is its turn.
-	Turn *Stamp `json:"turn,omitempty"`
-}
-
-func (l *Lookup) finds(h *Head, now UnixMs) bool {
-	return h.exists() && !h.isExpired(now) && (l.Turn == nil || h.State == Open && h.Turn == *l.Turn)
-}
-
-// Load returns a run, or nil if there is none. The facts may change meanwhile, because the values
-// that a head counts never do.
-func Load(facts Facts, l Lookup, now UnixMs) (*Run, error) {
-	h, err := readHead(facts, l.ID)
-	if !l.finds(&h, now) {
-		return nil, err
-	}
-	r := &Run{Head: h}
-	keys, err := r.keysFor(facts, l)
-	for i, bytes := 0, int64(0); i < len(keys) && err == nil; i++ {
-		var v Value
-		var ok bool
-		v, ok, err = readValue(facts, l.ID, keys[i])
-		if ok && v.Sequence < h.Count {
-			r.Values, bytes = append(r.Values, v), bytes+v.size()
-		}
-		if bytes > 2*BytesMax {
-			r.IsCut = true
-			break
-		}
-	}
-	if err != nil || len(keys) == 0 {
-		return r, err
-	}
-	slices.SortFunc(r.Values, func(a, b Value) int { return cmp.Compare(a.Sequence, b.Sequence) })
-	if again, err := readHead(facts, l.ID); again.Birth != h.Birth { // It was forgotten meanwhile.
-		return nil, err
-	}
-	return r, nil
-}
-
-func (r *Run) keysFor(facts Facts, l Lookup) (keys []string, _ error) {
-	switch h := &r.Head; {
-	case !l.WantsAll:
-		if h.IsCancelled {
-			keys = append(keys, valueKey(l.ID, Label{Kind: KindCancellation}))
-		}
-		if h.State.HasEnded() {
-			keys = append(keys, valueKey(l.ID, Label{Kind: KindResult}))
-		}
-		return keys, nil
-	case h.Count == 1 && h.State == Open: // The first turn needs no scan.
-		return []string{valueKey(l.ID, Label{Kind: KindData})}, nil
-	}
-	prefix := valuesKey(l.ID)
-	err := facts.FactKeys(prefix, endOf(prefix), func(key string) bool {
-		keys, r.IsCut = append(keys, key), len(keys) == 2*ValuesMax
-		return !r.IsCut
-	})
-	return keys, err
 }
 
 // Query selects runs. An empty field selects all.
@@ -157,7 +91,11 @@ func (q *Query) keys(facts Facts, partition int32, now UnixMs) (from, to string,
 	switch {
 	case q.Parent != "":
 		parent, err := readHead(facts, q.Parent)
-		from = HeadKey(childPrefix(&parent, partition))
+		if q.State == Stalled { // They have one due time, so this also is the order of their IDs.
+			from = dueKey(Stalled, entry.Never, childPrefix(&parent, partition))
+			return from, endOf(from), dueKeyBytes, err
+		}
+		from = HeadKey(familyPrefix(&parent, partition))
 		return from, endOf(from), len(spaceHeads), err
 	case q.State == "" || q.Prefix != "":
 		return HeadKey(q.Prefix), endOf(HeadKey(q.Prefix)), len(spaceHeads), nil
@@ -175,13 +113,24 @@ func (q *Query) matches(h *Head, now UnixMs) bool {
 		cmp.Or(q.Workflow, h.Workflow) == h.Workflow && cmp.Or(q.Version, h.Version) == h.Version
 }
 
-// Expired returns up to EntriesMax requests that forget the runs that have expired from a time on.
+// Expired returns up to EntriesMax requests that forget the runs and the consumed keys that have
+// expired from a time on.
 func Expired(facts Facts, from, now UnixMs) (all []Request, err error) {
 	for _, s := range States {
 		if s.expires() && err == nil {
 			all, err = appendSweeps(all, facts, s, from, now+1, math.MinInt64)
 		}
 	}
+	if err != nil {
+		return nil, err
+	}
+	err = facts.FactKeys(expiryKey(from, "", ""), expiryKey(now+1, "", ""), func(key string) bool {
+		if digestAt := expiryKeyBytes - digestBytes; len(all) < EntriesMax {
+			all = append(all,
+				Request{Op: OpSweep, ID: key[expiryKeyBytes:], Key: key[digestAt:expiryKeyBytes]})
+		}
+		return len(all) < EntriesMax
+	})
 	return all, err
 }
 

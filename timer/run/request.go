@@ -19,7 +19,8 @@ const (
 	// OpStall says that the job of Turn has failed for good.
 	OpStall Op = "stall"
 	// OpSweep says that no job is left of the wake-ups that were due before At. It also forgets an
-	// expired run, like every other request.
+	// expired run, like every other request. With a Key, it forgets that consumed key instead, if it
+	// has expired.
 	OpSweep Op = "sweep"
 )
 
@@ -52,8 +53,9 @@ type Source struct {
 type Commit struct {
 	// Revision is that of the job, or of the worker's last commit. Inputs is that of the job.
 	Revision Stamp `json:"revision"`
-	Inputs   int32 `json:"inputs"`
-	// Version is that of the worker's workflow. The first commit stores it, or else 1.
+	Inputs   int64 `json:"inputs"`
+	// Version is that of the worker's workflow. The first commit stores it, or else 1. So does a
+	// restart.
 	Version  int32           `json:"version,omitempty"`
 	Values   []NewValue      `json:"values,omitempty"`
 	Progress json.RawMessage `json:"progress,omitempty"`
@@ -63,11 +65,29 @@ type Commit struct {
 	// Either of these ends the turn.
 	Suspend *Suspension `json:"suspend,omitempty"`
 	End     *End        `json:"end,omitempty"`
-	// Failure says why the worker is about to fail the job. It must be all that the commit has.
+	// Failure says why the worker is about to fail or defer the job. The commit may have no more.
 	Failure string `json:"failure,omitempty"`
+	// Restart goes only with Version and Progress. The turn goes on.
+	Restart *Restart `json:"restart,omitempty"`
 }
 
-// NewValue is the outcome of a call, the failure of a step's attempt, or the beginning of a wait.
+// Restart begins a run's next round. The sender must know that the cluster has the feature level.
+type Restart struct {
+	Data json.RawMessage `json:"data,omitempty"`
+	// Consumed has the signals that the round has consumed. All others stay.
+	Consumed []SignalLabel `json:"consumed,omitempty"`
+}
+
+// SignalLabel identifies a signal within its run.
+type SignalLabel struct {
+	Name string `json:"name"`
+	Key  string `json:"key"`
+}
+
+func (s SignalLabel) label() Label { return Label{Kind: KindSignal, Name: s.Name, Key: s.Key} }
+
+// NewValue is the outcome of a call, the failure of a step's attempt, the beginning of a wait, or
+// the declaration of a step.
 type NewValue struct {
 	Kind  Kind            `json:"kind"`
 	Call  Call            `json:"call"`

@@ -16,7 +16,7 @@ type State string
 
 // A head stores Open, which users see as Waiting or Active.
 const (
-	Unstarted  State = "unstarted" // it has only signals
+	Unstarted  State = "unstarted" // it has only signals, or a cancellation
 	Open       State = "open"
 	Waiting    State = "waiting"
 	Active     State = "active"
@@ -77,14 +77,18 @@ type Head struct {
 	Revision Stamp `json:"revision"`
 	// Inputs counts the values that end a suspension: signals, the cancellation, and each result that
 	// has left no child open.
-	Inputs int32 `json:"inputs"`
-	// Count is the number of values, and Bytes is their size.
+	Inputs int64 `json:"inputs"`
+	// Count is the number of stored values, and Bytes is their size.
 	Count       int32           `json:"count"`
 	Bytes       int64           `json:"bytes"`
 	IsCancelled bool            `json:"cancelled,omitempty"`
 	IsDelayed   bool            `json:"delayed,omitempty"` // Due is the time of the start
 	Progress    json.RawMessage `json:"progress,omitempty"`
-	Reason      string          `json:"reason,omitempty"` // for a stall or a retry
+	Reason      string          `json:"reason,omitempty"` // for a stall, a retry or a failure
+	// Round counts the restarts, and dropped the values that they have forgotten.
+	Round   int64 `json:"round,omitempty"`
+	dropped int64
+	shelves shelves
 }
 
 // StateAt returns the state that users see.
@@ -102,6 +106,8 @@ func (h *Head) exists() bool { return h.State != "" }
 
 func (h *Head) isExpired(now UnixMs) bool { return h.State.expires() && h.Due <= now }
 
+func (h *Head) nextSequence() int64 { return int64(h.Count) + h.dropped }
+
 func (h *Head) isOverfull() bool { return h.Count > ValuesMax || h.Bytes > BytesMax }
 
 // Kind says what a value is. The texts are part of the API.
@@ -118,8 +124,13 @@ const (
 	KindSignal       Kind = "signal"
 	KindCancellation Kind = "cancellation"
 	KindResult       Kind = "result"
-	KindWaiting      Kind = "waiting" // the run has reached a wait that has no deadline
+	KindWaiting      Kind = "waiting" // a wait without a deadline, or a declared step
 )
+
+// belongsToRound reports whether each restart forgets the values of this kind.
+func (k Kind) belongsToRound() bool {
+	return k != KindSignal && k != KindCancellation && k != KindResult
+}
 
 // Call is a kind of call that a workflow makes. The texts are part of the API.
 type Call string
@@ -131,6 +142,9 @@ const (
 	CallWait  Call = "wait"
 	CallMap   Call = "map"
 )
+
+// EndName is that of the step as which the libraries store a run's end before its undos.
+const EndName = "~end"
 
 // The places in these lists are the codes in facts.
 var (
@@ -153,10 +167,14 @@ type Label struct {
 // Value is written once.
 type Value struct {
 	Label
-	Sequence int32           `json:"sequence"` // counts a run's values from 0
+	Sequence int64           `json:"sequence"` // counts a run's values from 0, across its rounds
 	At       UnixMs          `json:"at_ms"`
 	State    State           `json:"state,omitempty"` // of a child
 	Data     json.RawMessage `json:"data"`
+	// round is the one in the value's key.
+	round int64
+	// isForwarded is set for a forwarded signal that has come after a restart.
+	isForwarded bool
 }
 
 // Run is a head with some of its values, in the order of their sequence.

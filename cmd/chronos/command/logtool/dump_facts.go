@@ -36,10 +36,16 @@ func (d *dumper) factFields(key string, value []byte) (fields []dumpField, rest 
 	case err != nil:
 		return []dumpField{kv("broken", err.Error())}, value
 	case f.Head != nil:
-		return []dumpField{
+		fields = []dumpField{
 			id, kv("workflow", d.text([]byte(f.Head.Workflow))), kv("state", string(f.Head.State)),
 			kv("values", f.Head.Count),
-		}, value
+		}
+		if f.Head.Round > 0 {
+			fields = append(fields, kv("round", f.Head.Round))
+		}
+		return fields, value
+	case f.Expiry != nil:
+		return []dumpField{id, kv("holds", "consumed key"), kv("expires_ms", int64(*f.Expiry))}, nil
 	case f.Value != nil:
 		return append([]dumpField{id}, d.valueFields(f.Value)...), f.Value.Data
 	case f.Due != nil:

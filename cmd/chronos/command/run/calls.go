@@ -15,7 +15,7 @@ import (
 type outcome struct {
 	Value       json.RawMessage `json:"value"`
 	Error       *string         `json:"error"`
-	Signal      *int32          `json:"signal"` // its sequence
+	Signal      *int64          `json:"signal"` // its sequence
 	IsCancelled bool            `json:"cancelled"`
 	IsDeferred  bool            `json:"deferred"`
 }
@@ -66,7 +66,7 @@ func (c *call) add(v *run.Value) {
 // callRows lists the calls in the order of their first values.
 func callRows(r *httpapi.Run) [][]string {
 	var all []*call
-	calls, signals := map[run.Label]*call{}, map[int32]*run.Value{}
+	calls, signals := map[run.Label]*call{}, map[int64]*run.Value{}
 	for i := range r.Values {
 		v := &r.Values[i]
 		if v.Kind == run.KindSignal {
@@ -122,7 +122,7 @@ func (c *call) status(of run.State) string {
 	return "completed"
 }
 
-func (c *call) detail(signals map[int32]*run.Value) string {
+func (c *call) detail(signals map[int64]*run.Value) string {
 	switch o := c.outcome; {
 	case c.kind == run.CallMap:
 		return fmt.Sprintf("children: %d open, %d completed, %d ended otherwise",

@@ -101,7 +101,7 @@ func fieldRows(r *httpapi.Run) (rows [][]string) {
 }
 
 func signalRows(values []run.Value) [][]string {
-	isConsumed := map[int32]bool{}
+	isConsumed := map[int64]bool{}
 	for _, v := range values {
 		if v.Kind == run.KindOutcome && v.Call == run.CallWait {
 			if o := outcomeOf(v.Data); o.Signal != nil {

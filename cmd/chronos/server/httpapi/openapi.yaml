@@ -1161,7 +1161,7 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Upgraded" }
-              example: { from_feature_level: 6, feature_level: 7 }
+              example: { from_feature_level: 7, feature_level: 8 }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/cluster/recover:
@@ -4268,15 +4268,17 @@ components:
         id: { type: string }
         workflow: { type: string }
         version: { type: integer, format: int64, description: "Absent until the first commit" }
+        round: { type: integer, format: int64, description: "The number of restarts so far; absent if it is 0" }
         state: { $ref: "#/components/schemas/RunState" }
         parent: { type: string }
         open_children: { type: integer, format: int64 }
+        stalled_children: { type: integer, format: int64, description: "Only in the response for one run; absent if it is 0" }
         started_ms: { type: integer, format: int64 }
         changed_ms: { type: integer, format: int64 }
         due_ms: { type: integer, format: int64, description: "When an open run is next due; absent if it waits only for an input" }
         expires_ms: { type: integer, format: int64 }
         cancelled: { type: boolean, description: A cancellation has been requested }
-        reason: { type: string, description: "Why the run has stalled, or why a step or a turn is being retried" }
+        reason: { type: string, description: "Why the run has stalled or failed, or why a step or a turn is being retried" }
         cancellation: { type: string, description: The reason given for the cancellation. Not in a list }
         progress: { description: The last progress that the workflow has reported }
         result: { description: Of a run that has ended. Not in a list }
@@ -4295,7 +4297,7 @@ components:
               name: { type: string }
               index: { type: integer, format: int64, description: "The attempt of a step, or the place of a child" }
               key: { type: string, description: Of a signal }
-              sequence: { type: integer, format: int64 }
+              sequence: { type: integer, format: int64, description: "It rises with each value, and has gaps after a restart" }
               at_ms: { type: integer, format: int64 }
               state: { $ref: "#/components/schemas/RunState" }
               data: { description: Any JSON }
@@ -4336,8 +4338,8 @@ components:
         id: { type: string }
         revision: { type: string, description: "That of the job's run, or of the last commit" }
         inputs: { type: integer, format: int64, description: "That of the job's run" }
-        version: { type: integer, format: int64, description: "That of the worker's workflow. The first commit stores it. The default is 1" }
-        failure: { type: string, description: "Why the worker is about to fail the job. The run shows it as its reason. Such a commit stores nothing else" }
+        version: { type: integer, format: int64, description: "That of the worker's workflow. The first commit and each restart store it. The default is 1" }
+        failure: { type: string, description: "Why the worker is about to fail or defer the job. The run shows it as its reason. Such a commit stores nothing else" }
         values:
           type: array
           items:
@@ -4391,6 +4393,27 @@ components:
           properties:
             state: { type: string, enum: [completed, failed, cancelled] }
             data: { description: The result }
+        restart:
+          title: RunRestart
+          type: object
+          additionalProperties: false
+          description: >-
+            Forgets the round's values, and begins the next round in the same turn. Only version and progress may go
+            with it. It needs feature level 8, and a run without open children.
+          properties:
+            data: { description: "The next round's data, of at most 1 MiB" }
+            consumed:
+              type: array
+              maxItems: 20000
+              description: The signals that the round has consumed, in any of its turns. All others stay
+              items:
+                title: ConsumedSignal
+                type: object
+                additionalProperties: false
+                required: [name, key]
+                properties:
+                  name: { type: string }
+                  key: { type: string }
     StepRetry:
       type: object
       description: The retry settings of a workflow queue, which are the defaults of its steps

@@ -23,6 +23,7 @@ type Run struct {
 	ID           string     `json:"id"`
 	Workflow     string     `json:"workflow,omitempty"`
 	Version      int32      `json:"version,omitempty"`
+	Round        int64      `json:"round,omitempty"`
 	State        run.State  `json:"state"`
 	Parent       string     `json:"parent,omitempty"`
 	OpenChildren int32      `json:"open_children,omitempty"`
@@ -31,7 +32,9 @@ type Run struct {
 	DueMs        run.UnixMs `json:"due_ms,omitempty"`
 	ExpiresMs    run.UnixMs `json:"expires_ms,omitempty"`
 	IsCancelled  bool       `json:"cancelled,omitempty"`
-	Reason       string     `json:"reason,omitempty"` // for a stall or a retry
+	Reason       string     `json:"reason,omitempty"` // for a stall, a retry or a failure
+	// StalledChildren is only in the response of showRun.
+	StalledChildren int `json:"stalled_children,omitempty"`
 
 	Progress json.RawMessage `json:"progress,omitempty"`
 	Result   json.RawMessage `json:"result,omitempty"` // not in a list
@@ -39,7 +42,7 @@ type Run struct {
 	Cancellation json.RawMessage `json:"cancellation,omitempty"`
 	// A worker's commits repeat these two.
 	Revision run.Stamp `json:"revision"`
-	Inputs   int32     `json:"inputs"`
+	Inputs   int64     `json:"inputs"`
 
 	Values []run.Value `json:"values,omitempty"`
 	IsCut  bool        `json:"values_cut,omitempty"`
@@ -51,7 +54,7 @@ func runOf(r *run.Run, now run.UnixMs, hasValues bool) Run {
 		ID: h.ID, Workflow: h.Workflow, Version: h.Version, State: h.StateAt(now), Parent: h.Parent,
 		OpenChildren: h.OpenChildren, StartedMs: h.StartedAt, ChangedMs: h.ChangedAt,
 		IsCancelled: h.IsCancelled, Reason: h.Reason, Progress: h.Progress, Revision: h.Revision,
-		Inputs: h.Inputs, IsCut: r.IsCut,
+		Inputs: h.Inputs, Round: h.Round, IsCut: r.IsCut,
 	}
 	switch {
 	case h.Due == entry.Never:
@@ -106,7 +109,7 @@ func showRun(c *call) (any, error) {
 			return nil, err
 		}
 		if len(ended) > 0 {
-			return runOf(ended[0], c.now(), l.WantsAll), nil
+			return c.shownRun(ended[0], l)
 		}
 	}
 	r, err := c.Runs.GetRun(c.ctx, c.request.PathValue("topic"), l)
@@ -117,7 +120,22 @@ func showRun(c *call) (any, error) {
 		return nil, problemf(kindUnknownRun, "the queue has no run %q; it has not started, or has "+
 			"expired", l.ID)
 	}
-	return runOf(r, c.now(), l.WantsAll), nil
+	return c.shownRun(r, l)
+}
+
+// shownRun counts the stalled children at the read, so that no stall has to change a parent.
+func (c *call) shownRun(r *run.Run, l run.Lookup) (any, error) {
+	out := runOf(r, c.now(), l.WantsAll)
+	q := run.Query{Parent: l.ID, State: run.Stalled, Limit: run.EntriesMax}
+	for isLast := out.OpenChildren == 0; !isLast; {
+		page, err := c.Runs.ListRuns(c.ctx, c.request.PathValue("topic"), 0, q)
+		if err != nil {
+			return nil, err
+		}
+		out.StalledChildren += len(page.Heads)
+		q.From, isLast = page.From, page.IsLast
+	}
+	return out, nil
 }
 
 func (c *call) awaitRuns(lookups []run.Lookup, wait time.Duration) (ended []*run.Run, _ error) {

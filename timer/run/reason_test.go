@@ -1,0 +1,59 @@
+package run
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestForwardedCancellationWaitsForTheStart(t *testing.T) {
+	h := newHome(t)
+	h.want(Unknown, op(OpCancel, "a"))
+	h.want(Unknown, h.forwarded(op(OpCancel, "~2.00")))
+	h.want(Done, h.forwarded(op(OpCancel, "a")))
+	h.want(Done, h.forwarded(op(OpCancel, "never started")))
+	h.want(Duplicate, h.forwarded(op(OpCancel, "a")))
+	h.Now += UnixMs(h.RetentionMs) - 1
+	h.want(Done, Request{Op: OpStart, ID: "a", Name: "flow", DelayMs: 100})
+	equal(h, "values", h.summary("a"), `0 cancellation "why", 1 data null`)
+	equal(h, "is cancelled", h.head("a").IsCancelled, true)
+	equal(h, "due", h.head("a").Due, h.Now)
+	h.Now++
+	h.sweep()
+	equal(h, "the stored runs", strings.Join(h.ids(), " "), "a")
+}
+
+func TestFailedRunKeepsItsError(t *testing.T) {
+	for data, want := range map[string]string{
+		`{"error":"KeyError: 'font'","traceback":"a\nb"}`: "KeyError: 'font'",
+		`{"error":"` + strings.Repeat("é", 501) + `"}`:    strings.Repeat("é", 500),
+		`{"error":7}`: "",
+		`null`:        "",
+	} {
+		h := newHome(t)
+		h.do(start("a"))
+		h.want(Done, h.commit("a", Commit{End: &End{State: Failed, Data: []byte(data)}}))
+		equal(h, "the reason", h.head("a").Reason, want)
+	}
+}
+
+func TestRetryLeavesOnlyLaterFailuresAsTheReason(t *testing.T) {
+	h := newHome(t)
+	h.do(start("a"))
+	store := func(kind Kind, name string, index int32, data, want string) {
+		t.Helper()
+		v := NewValue{Kind: kind, Call: CallStep, Name: name, Index: index, Data: []byte(data)}
+		h.want(Done, h.commit("a", Commit{Values: []NewValue{v}}))
+		h.want(Done, h.commit("a", Commit{}))
+		equal(h, "the reason", h.head("a").Reason, want)
+	}
+	store(KindWaiting, "undo pay", 0, `null`, "")
+	store(KindFailure, "pay", 1, `{"error":"down","traceback":"a","stalled":true}`, `step "pay" has failed: down`)
+	h.want(Done, Request{Op: OpStall, ID: "a", Turn: h.head("a").Turn, Reason: "no attempt is left"})
+	equal(h, "the reason of the stall", h.head("a").Reason, "no attempt is left")
+	h.want(Done, op(OpRetry, "a"))
+	equal(h, "the reason after the retry", h.head("a").Reason, "")
+	store(KindFailure, "pay", 2, `{"error":"slow"}`, `step "pay" has failed: slow`)
+	store(KindWaiting, "~end", 0, `{"state":"cancelled"}`, "")
+	store(KindFailure, "undo pay", 1, `{"error":"down"}`, `step "undo pay" has failed: down`)
+	store(KindOutcome, "undo pay", 0, `{"value":null}`, "")
+}
