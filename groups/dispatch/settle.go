@@ -75,6 +75,20 @@ func (d *Dispatcher) Holds(
 	return isHeld, err
 }
 
+// RestartTimeLimits starts the time limits of the records again that their leases still have. It
+// stores nothing, because a new leader counts afresh anyway.
+func (d *Dispatcher) RestartTimeLimits(
+	ctx context.Context, groupID string, p share.Partition, all []Settlement,
+) error {
+	return d.withQueue(ctx, groupID, p, func(_ *group, q *queue) error {
+		at := d.now()
+		for i := range all {
+			q.ledger.RestartTimeLimit(all[i].Lease, all[i].Offset, at)
+		}
+		return nil
+	})
+}
+
 func (q *queue) jobOf(s *Settlement, at ledger.Moment) (job ledger.Jobs, isHeld bool) {
 	for job = range q.ledger.Jobs(s.Offset, s.Offset+1, at) {
 	}

@@ -33,6 +33,22 @@ func (l *Ledger) isPastGrace(e *entry, at Moment) bool {
 	return l.rules.TimeLimit > 0 && at.Running-e.sentAt >= l.rules.TimeLimit+TimeLimitGrace
 }
 
+// RestartTimeLimit counts a record as delivered now, if h holds it. Its lock does not change.
+func (l *Ledger) RestartTimeLimit(h Owner, offset batch.Offset, at Moment) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
+	rest := l.from(offset)
+	if len(rest) == 0 || rest[0].offset != offset || !rest[0].isHeldBy(h) {
+		return
+	}
+	e := &rest[0]
+	e.sentAt = at.Running
+	if e.ending == endOverdue {
+		e.ending = endOrphaned
+	}
+}
+
 // sparesOthers reports whether some acknowledgements apply although h has lost another record of
 // the request. A time limit takes single jobs from a Kafka client, which goes on naming them beside
 // its other jobs and repeats nothing. A worker with a lease needs all or none, and then sends each

@@ -97,8 +97,8 @@ type RunCommit struct {
 
 var commitRunsCall = Call[atHome[[]RunCommit], []run.Result]{Name: "commit runs"}
 
-// CommitRuns stores commits, and accepts the jobs whose turns they end. The repetition of a stored
-// commit gives run.Lost.
+// CommitRuns stores commits, accepts the jobs whose turns they end, and starts the time limits of
+// the others again. The repetition of a stored commit gives run.Lost.
 func (n *Node) CommitRuns(
 	ctx context.Context, queue string, all []RunCommit,
 ) ([]run.Result, error) {
@@ -143,7 +143,8 @@ func (n *Node) handleCommits(
 	if err != nil {
 		return nil, err
 	}
-	results, accepted := make([]run.Result, len(q.Q)), []dispatch.Settlement(nil)
+	results := make([]run.Result, len(q.Q))
+	var accepted, running []dispatch.Settlement
 	for i := range results {
 		results[i] = run.Result{Outcome: run.Lost, Detail: "the job's lock has ended"}
 		if isHeld[i] {
@@ -152,7 +153,12 @@ func (n *Node) handleCommits(
 		if results[i].EndsTurn {
 			locks[i].Type = ledger.Accept
 			accepted = append(accepted, locks[i])
+		} else if results[i].Outcome == run.Done {
+			running = append(running, locks[i])
 		}
+	}
+	if len(running) > 0 { // A failure means that the group's state is loaded again, with new limits.
+		_ = n.Dispatcher.RestartTimeLimits(ctx, p.Topic(), q.Home, running)
 	}
 	n.acceptLater(p.Topic(), q.Home, accepted)
 	return results, nil

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -58,4 +59,26 @@ func TestARetryInSixtyDaysIsNotEarly(t *testing.T) {
 	s.call(`POST /v1/shares/mails/receive {"wait":"0s"}`, 200, `"jobs":[]`)
 	s.clock.Advance(time.Hour + time.Second)
 	s.receive("mails")
+}
+
+func TestACommitStartsTheTimeLimitAgain(t *testing.T) {
+	s := startWatched(t)
+	s.call(`POST /v1/queues {"name":"orders","workflows":true,"partitions":1,"lock":"10m","timeout":"2m"}`, 200, "")
+	s.call(`POST /v1/queues/orders/runs {"requests":[{"op":"start","id":"a","workflow":"order"}]}`, 200, `"done"`)
+	body := s.until(`POST /v1/shares/orders/receive {"wait":"0s","runs":true}`, has(`"receipt"`))
+	job, revision := receiptIn(body), regexp.MustCompile(`"revision":"[^"]+"`)
+	commit := func(from, want string) string {
+		return s.call(`POST /v1/shares/orders/commit {"commits":[`+strings.TrimSuffix(job, "}")+`,"id":"a",`+
+			revision.FindString(from)+`}]}`, 200, want)
+	}
+	first := body
+	for range 3 {
+		s.clock.Advance(2 * time.Minute)
+		s.call("POST /v1/shares/orders/extend "+job, 200, `"done"`)
+		body = commit(body, `"done"`)
+	}
+	s.clock.Advance(2 * time.Minute)
+	commit(first, `"lost"`)
+	s.clock.Advance(time.Minute)
+	s.call("POST /v1/shares/orders/extend "+job, 409, "the queue's timeout")
 }
