@@ -38,8 +38,10 @@ const FailureBytesMax, RetryAfterMax = 2048, 3650 * 24 * time.Hour
 // only the workers of the chronos command send it, as a tagged field.
 type Failure struct {
 	Reason string `json:"Reason"`
-	// RetryAfter is the shortest time before the next attempt. A longer backoff still applies.
-	RetryAfter time.Duration `json:"RetryAfter"`
+	// RetryAfter is the shortest time before the next attempt. A longer backoff still applies, unless
+	// ReplacesBackoff is set. Only HTTP workers set that, and a leader of version 0.7.0 ignores it.
+	RetryAfter      time.Duration `json:"RetryAfter"`
+	ReplacesBackoff bool          `json:"ReplacesBackoff,omitempty"`
 	// IsPutOff makes a release use no attempt. The record then waits only for RetryAfter.
 	IsPutOff bool `json:"IsPutOff"`
 	// IsInterrupted is like IsPutOff for a job that may have had an effect, so that its next delivery
@@ -134,7 +136,7 @@ func (l *Ledger) Acknowledge(
 				continue
 			}
 			if a.Failure != nil {
-				l.delay(e, a.Failure.RetryAfter, at)
+				l.delay(e, a.Failure, at)
 			}
 			if e.sentAt != sentAt {
 				flush()

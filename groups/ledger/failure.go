@@ -37,10 +37,16 @@ func (l *Ledger) retryLater(e *entry, phase share.Phase, count int16, at Moment)
 	}
 }
 
-// delay makes a record that awaits a retry wait for at least d.
-func (l *Ledger) delay(e *entry, d time.Duration, at Moment) {
+// delay makes a record that awaits a retry wait for as long as its worker has asked.
+func (l *Ledger) delay(e *entry, f *Failure, at Moment) {
+	d, until := f.RetryAfter, e.until
+	if f.ReplacesBackoff {
+		until = 0
+	}
 	if d > 0 && e.phase.AwaitsRetry() {
-		l.move(e, e.phase, max(e.until, int64(at.Now)+1+min(d, RetryAfterMax).Milliseconds()))
+		l.move(e, e.phase, max(until, int64(at.Now)+1+min(d, RetryAfterMax).Milliseconds()))
+	} else if until != e.until && e.phase.AwaitsRetry() {
+		l.move(e, e.phase, until)
 	}
 }
 

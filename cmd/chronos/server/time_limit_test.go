@@ -82,3 +82,21 @@ func TestACommitStartsTheTimeLimitAgain(t *testing.T) {
 	s.clock.Advance(time.Minute)
 	s.call("POST /v1/shares/orders/extend "+job, 409, "the queue's timeout")
 }
+
+func TestARequestedWaitReplacesTheBackoff(t *testing.T) {
+	s := startWatched(t)
+	const poll = `POST /v1/shares/mails/receive {"wait":"0s"}`
+	s.call(`POST /v1/queues {"name":"mails","partitions":1,"backoff":"1d","backoff_jitter":0}`, 200, "")
+	s.call(`POST /v1/topics/mails/records {"value":"x"}`, 200, "")
+	fail := func(fields string) {
+		s.call("POST /v1/shares/mails/fail "+strings.TrimSuffix(s.receive("mails"), "}")+fields+"}", 200, `"done"`)
+	}
+	fail(`,"retry_in":"0s"`)
+	fail(`,"retry_in":"1h"`)
+	s.clock.Advance(50 * time.Minute)
+	s.call(poll, 200, `"jobs":[]`)
+	s.clock.Advance(11 * time.Minute)
+	fail("")
+	s.clock.Advance(23 * time.Hour)
+	s.call(poll, 200, `"jobs":[]`)
+}

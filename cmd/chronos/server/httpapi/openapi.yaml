@@ -4437,7 +4437,7 @@ components:
         receipt: { type: string, description: Give either this or receipts }
         receipts: { type: array, maxItems: 1000, items: { type: string } }
         reason: { type: string, description: A reason of more than 2048 bytes loses its middle }
-        retry_in: { type: string, description: "The shortest time before the next attempt, with a unit, up to 3650d. A longer backoff still applies" }
+        retry_in: { type: string, description: "The wait before the next attempt, with a unit, up to 3650d. It replaces the backoff" }
         final: { type: boolean, description: Send the job to the dead letters at once }
     DeferJobs:
       type: object

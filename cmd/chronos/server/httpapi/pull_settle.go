@@ -152,7 +152,10 @@ func failJobs(c *call) (any, error) {
 		return nil, err
 	}
 	after, err := c.retryDelay("retry_in", body.RetryIn)
-	action := pull.Settlement{Type: ledger.Release, Failure: &ledger.Failure{RetryAfter: after}}
+	action := pull.Settlement{
+		Type:    ledger.Release,
+		Failure: &ledger.Failure{RetryAfter: after, ReplacesBackoff: body.RetryIn != nil},
+	}
 	switch {
 	case err != nil:
 		return nil, err

@@ -130,7 +130,7 @@ func TestAReasonIsCutAtACharacter(t *testing.T) {
 	x, backend := newWorkersNode(t, authz.Off, apitest.NoQuota)
 	x.expect(x.pull("", `fail {"receipt":"RECEIPT","retry_in":"1.5s","reason":"<`+strings.Repeat("é", 100_000)+`>>"}`), 200)
 	reason := "<" + strings.Repeat("é", 255) + "\n…\n" + strings.Repeat("é", 764) + ">>"
-	want := ledger.Failure{Reason: reason, RetryAfter: 1500 * time.Millisecond}
+	want := ledger.Failure{Reason: reason, RetryAfter: 1500 * time.Millisecond, ReplacesBackoff: true}
 	if got := backend.last; got.Type != ledger.Release || *got.Failure != want {
 		t.Errorf("got type %d with %+v", got.Type, got.Failure)
 	}

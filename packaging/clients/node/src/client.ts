@@ -29,7 +29,7 @@ export interface WorkOptions<T = unknown> extends HandleOptions, WorkerOptions<T
 /** The settings of `chronos queue create`, with the same defaults. */
 export interface QueueSettings {
   attempts?: number | undefined;
-  /** The wait before the first retry. A handler sets a longer wait with `RetryError`. */
+  /** The wait before the first retry. A handler sets another wait with `RetryError`. */
   backoff?: Duration | undefined;
   /** Multiplies the wait for each further retry. The default is 3. */
   backoffFactor?: number | undefined;

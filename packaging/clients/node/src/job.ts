@@ -38,7 +38,7 @@ export class FinalError extends Error {
   override name = 'FinalError';
 }
 
-/** A handler throws this to fail the attempt, and to have the next one wait at least for `delay`. */
+/** A handler throws this to fail the attempt, and to replace the backoff with `delay`. */
 export class RetryError extends Error {
   override name = 'RetryError';
   constructor(

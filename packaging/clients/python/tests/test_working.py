@@ -60,7 +60,6 @@ def raising(error: BaseException) -> Callable[[Job], None]:
         (FinalError("no such user"), "dead", ["no such user"]),
         (RetryError("busy", "2h"), "retrying", ["busy"]),
         (Defer("1h"), "retrying", []),
-        (RetryError("busy", timedelta(seconds=-1)), "retrying", ["busy"]),
         (Defer("3651d"), "dead", ["the limit is"]),
         (RetryError("busy", "soon"), "dead", ["soon", "busy"]),
     ],
@@ -88,6 +87,15 @@ def test_delays_and_attempts(chronos: Server) -> None:
         assert drained(queue) == []
         chronos.advance("2m")
     assert len(drained(queue)) == 1
+
+
+def test_a_delay_in_the_past_brings_the_retry_at_once(queue: Queue) -> None:
+    def decline_once(job: Job) -> None:
+        if job.attempt == 1:
+            raise RetryError("busy", timedelta(seconds=-1))
+
+    queue.add(1, id="a")
+    assert queue.drain(decline_once) == 2
 
 
 def test_a_delay_without_a_unit_brings_no_early_retry(queue: Queue) -> None:

@@ -31,7 +31,7 @@ def _delay_text(delay: Duration) -> str:
 
 
 class RetryError(Exception):
-    """Fails the attempt. The next one waits for `delay`, or for a longer backoff."""
+    """Fails the attempt. The next one waits for `delay`, instead of the backoff."""
 
     def __init__(self, reason: str, delay: Duration) -> None:
         super().__init__(reason)

@@ -55,7 +55,7 @@ class QueueSettings(TypedDict, total=False):
 
     attempts: int
     backoff: Duration
-    """The wait before the first retry. A handler sets a longer wait with `RetryError`."""
+    """The wait before the first retry. A handler sets another wait with `RetryError`."""
     backoff_factor: float
     """Multiplies the wait for each further retry. The default is 3."""
     backoff_max: Duration
