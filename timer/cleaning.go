@@ -552,13 +552,15 @@ func (c *cleaner) replaced(Offset, Offset) error {
 	if len(c.segments.shorter) == 0 {
 		return nil
 	}
-	shorter := func(base Offset) bool {
-		_, ok := slices.BinarySearch(c.segments.shorter, base)
-		return ok
+	// Version 0.7.0 has left the byte positions of facts stale, also in batches that stay as they are.
+	hasFacts := c.s.cleaning.last.factBytes > 0
+	wanted := func(base Offset) bool {
+		_, isShorter := slices.BinarySearch(c.segments.shorter, base)
+		return isShorter || hasFacts
 	}
 	isPending := func(e entry.Entry) bool { return c.keep.Pending.Contains(uint64(e.Offset)) }
 	moving := index.Relocation{From: c.segments.from, To: c.segments.end}
-	if err := c.s.eachRelocated(moving, shorter, isPending, c.s.relocateEntries); err != nil {
+	if err := c.s.eachRelocated(moving, wanted, isPending, c.s.relocateEntries); err != nil {
 		return err
 	}
 	return c.s.setRelocation(index.Relocation{})

@@ -158,6 +158,7 @@ func (h *factHistory) verify() {
 			h.t.Fatalf("%s is %.30q, %v, %v; want %.30q, %v", factKeyOf(n), got, ok, err, want, exists)
 		}
 	}
+	h.checkPositions()
 	h.checkKeys("", "z", factKeyCount+1)
 	h.checkKeys(factKeyOf(h.rng.IntN(factKeyCount)), factKeyOf(h.rng.IntN(factKeyCount)), 1+h.rng.IntN(10))
 	var delivered []string
@@ -169,6 +170,21 @@ func (h *factHistory) verify() {
 	if !slices.Equal(delivered, h.woken) || h.s.Pending() != int64(len(h.timed)) {
 		h.t.Fatalf("%.20q are delivered and %d pending, want %q and %d", delivered, h.s.Pending(), h.woken,
 			len(h.timed))
+	}
+}
+
+// checkPositions verifies that no read of a fact has to search its batch.
+func (h *factHistory) checkPositions() {
+	for key := range h.facts {
+		f, err := h.index.Fact(5, key)
+		h.must(err)
+		if !f.IsLarge {
+			continue
+		}
+		rec, err := h.staging.ReadWithin(nil, f.Entry.Base(), int(f.Entry.At), int(f.Entry.Length))
+		if err != nil || !staging.IsAt(&f.Entry, rec) {
+			h.t.Fatalf("%s is not at byte %d of its batch: %v", key, f.Entry.At, err)
+		}
 	}
 }
 

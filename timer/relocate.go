@@ -1,8 +1,6 @@
 package timer
 
 import (
-	"slices"
-
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -11,13 +9,32 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file corrects the byte positions in index entries after cleaning has removed other records
-// from their batches. An entry.Position is the identity of a record, and does not change. A step is
-// one round of the schedule's work, and runs under the step lock. The window holds the index
-// entries that are due soon in memory.
+// This file corrects the byte positions of entries and facts after cleaning has removed other
+// records from their batches. An entry.Position is the identity of a record, and does not change. A
+// step is one round of the schedule's work, and runs under the step lock. The window holds the
+// index entries that are due soon in memory.
 
 // relocateEntriesMax limits the entries corrected per acquisition of the step lock.
 const relocateEntriesMax = 256
+
+// relocated has some records of a rewritten batch, with their new byte positions.
+type relocated struct {
+	entries []entry.Entry
+	facts   []index.Fact // only the large ones, because no other is read from the staging log
+}
+
+// add notes a record of b.
+func (r *relocated) add(b batch.Batch, e entry.Entry, action staging.Action) error {
+	if action != staging.ActionKeep {
+		r.entries = append(r.entries, e)
+		return nil
+	}
+	rec, _, err := batch.ParseRecord(b[e.At:][:e.Length])
+	if err == nil && len(rec.Value) > index.InlineBytesMax {
+		r.facts = append(r.facts, index.Fact{Key: string(rec.Key), Entry: e, IsLarge: true})
+	}
+	return err
+}
 
 // setRelocation stores in the index the staging range whose records are about to change their byte
 // positions because of cleaning. An empty range clears it. The range is durable after the next
@@ -67,13 +84,13 @@ func (t *touched) has(o Offset) bool { return t == nil || t.offsets.Contains(uin
 
 // relocateEntries corrects the byte positions of records that were pending when the pass began. The
 // given entries are derived from the rewritten batches.
-func (s *Schedule) relocateEntries(entries []entry.Entry) error {
+func (s *Schedule) relocateEntries(r relocated) error {
 	s.step.Lock()
 	defer s.step.Unlock()
 	if s.step.failed != nil {
 		return s.step.failed
 	}
-	if err := s.relocateLocked(entries); err != nil {
+	if err := s.relocateLocked(r); err != nil {
 		return s.failLocked(err)
 	}
 	return nil
@@ -83,31 +100,45 @@ func (s *Schedule) relocateEntries(entries []entry.Entry) error {
 // wanted selects the batches, and isPending selects the entries.
 func (s *Schedule) eachRelocated(
 	moving index.Relocation, wanted func(base Offset) bool, isPending func(e entry.Entry) bool,
-	fn func(entries []entry.Entry) error,
+	fn func(r relocated) error,
 ) error {
-	var entries []entry.Entry
-	return s.stagingLog.Batches(moving.From, moving.To, func(b batch.Batch) (err error) {
+	var r relocated
+	return s.stagingLog.Batches(moving.From, moving.To, func(b batch.Batch) error {
 		if b.Kind() != batch.KindStaged || !wanted(b.BaseOffset()) {
 			return nil
 		}
-		if entries, err = staging.AppendEntries(entries[:0], b); err != nil {
-			return err
+		for w := staging.Walk(b); ; {
+			e, d, hasRecord, err := w.Next()
+			if hasRecord && isPending(e) {
+				err = r.add(b, e, d.Action)
+			}
+			count := len(r.entries) + len(r.facts)
+			isDue := count == relocateEntriesMax || count > 0 && !hasRecord
+			if err == nil && isDue {
+				err = fn(r)
+				r = relocated{r.entries[:0], r.facts[:0]}
+			}
+			if err != nil || !hasRecord {
+				return err
+			}
 		}
-		entries = slices.DeleteFunc(entries, func(e entry.Entry) bool { return !isPending(e) })
-		for left := entries; len(left) > 0 && err == nil; {
-			n := min(len(left), relocateEntriesMax)
-			err = fn(left[:n])
-			left = left[n:]
-		}
-		return err
 	})
 }
 
-// relocateLocked corrects entries in the index and in memory.
-func (s *Schedule) relocateLocked(entries []entry.Entry) error {
+// relocateLocked corrects entries in the index and in memory, and facts in the index.
+func (s *Schedule) relocateLocked(r relocated) error {
 	var c index.Change
-	for i := range entries {
-		e := entries[i]
+	for _, f := range r.facts {
+		current, err := s.index.Fact(s.partition, f.Key)
+		if err != nil {
+			return err
+		}
+		isSame := !current.Deleted && current.Entry.Position == f.Entry.Position
+		if isSame && current.Entry.At != f.Entry.At {
+			c.Facts = append(c.Facts, f)
+		}
+	}
+	for _, e := range r.entries {
 		if s.step.touched.has(e.Offset) {
 			current, ok, err := s.pendingEntry(e)
 			if err != nil {
@@ -123,7 +154,7 @@ func (s *Schedule) relocateLocked(entries []entry.Entry) error {
 		s.relocateInMemory(e)
 	}
 	s.step.window.Sweep()
-	if len(c.Update) == 0 {
+	if c.Len() == 0 {
 		return nil
 	}
 	return s.index.Apply(s.partition, &c)
@@ -182,7 +213,7 @@ func (s *Schedule) resumeRelocation() error {
 
 // eachInRelocation calls eachRelocated for all records in the range, which may be empty.
 func (s *Schedule) eachInRelocation(
-	moving index.Relocation, fn func(entries []entry.Entry) error,
+	moving index.Relocation, fn func(r relocated) error,
 ) error {
 	moving.From = max(moving.From, s.stagingLog.Start())
 	if moving.IsNone() {

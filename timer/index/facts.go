@@ -19,7 +19,7 @@ const InlineBytesMax = 256
 // Fact locates the record of a staging.Fact.
 type Fact struct {
 	Key string
-	// Entry has no due time. Cleaning does not correct its byte position, which is only a hint.
+	// Entry has no due time. Cleaning corrects its byte position only if IsLarge is set.
 	Entry entry.Entry
 	// Value is the fact's value, unless IsLarge is set.
 	Value   []byte
