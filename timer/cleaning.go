@@ -74,7 +74,7 @@ type CleanResult struct {
 
 // Clean compacts the staging log by removing the data that no pending record needs. It runs a pass
 // if there is enough garbage, and so limits the sealed segments to about twice the pending bytes
-// plus SlackBytes. CheckErasure also causes one. Offsets do not change.
+// plus SlackBytes. CheckErasure and Reclaim also cause one. Offsets do not change.
 //
 // The partition calls Clean periodically from one goroutine, which may block on the disk, Pace and
 // Await. Steps run concurrently and are delayed by a few milliseconds at most. The caller must
@@ -143,7 +143,7 @@ type lastPass struct {
 	// rowBytes is the size of the rows that the pass has appended again, which end at rowsEnd.
 	rowBytes int64
 	rowsEnd  Offset
-	// factBytes is the size of the facts at the last pass, or at the last daily check.
+	// factBytes is the size of the facts at the last pass, or at the last check for one.
 	factBytes int64
 	// full holds the record counts of the segments that contained only pending records after the pass,
 	// by segment end offset.
@@ -152,9 +152,10 @@ type lastPass struct {
 	// time, because a failed pass writes more than it frees.
 	failedAt, retryMs UnixMs
 	// failed is the error of a pass during which the log failed permanently.
-	failed  error
-	trail   trailMarks
-	erasure erasure
+	failed     error
+	trail      trailMarks
+	erasure    erasure
+	reclaiming reclaiming
 }
 
 // cleanBackoff follows a pass that ran out of disk space.
@@ -204,8 +205,7 @@ func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 		last.overhead, last.archives = 0, 0
 	}
 	bytes -= last.archives
-	pending := s.stats.pendingBytes.Load() + last.rowBytes + last.factBytes
-	hasGarbage := bytes > pending/10*18+last.overhead+r.SlackBytes
+	hasGarbage := bytes > s.keptBytes()/10*18+last.overhead+r.SlackBytes
 	return to, to > s.stagingLog.Start() && hasGarbage
 }
 

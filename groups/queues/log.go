@@ -77,6 +77,7 @@ func (l *leaderLog) Settings(group string) dispatch.Settings {
 	s.WritesDeadLetters = to.topic != "" && to.topic != l.p.Topic()
 	if group == l.p.Topic() && l.n.IsWorkflowQueue(group) {
 		s.WritesDeadLetters, s.StallsRuns = true, true
+		s.IsPaused = s.IsPaused || l.p.Runs().StandStill()
 	}
 	s.SparesBelow = l.p.SparesBelow()
 	return s

@@ -121,7 +121,9 @@ func (s *sweeper) sweep(p *partition.Partition, home share.Partition, note *swee
 		}
 		note.counts = found.Counts
 		requests, next := found.Expired, found.Delivered
-		if len(found.Overdue) > 0 && s.hasFinished(ctx, p, home, note.delivered.End) {
+		// A refused repair would keep the expired runs on a full disk.
+		mayRepair := len(found.Overdue) > 0 && !p.Runs().StandStill()
+		if mayRepair && s.hasFinished(ctx, p, home, note.delivered.End) {
 			requests = append(requests, found.Overdue...)
 		} else if len(found.Overdue) > 0 {
 			next = note.delivered

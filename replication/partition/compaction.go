@@ -193,6 +193,9 @@ func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error 
 	if err := s.schedule.CheckErasure(r); err != nil && !errors.Is(err, errCompactionEnded) {
 		p.Logger().Warn("cannot look for finished records to erase; will retry", zap.Error(err))
 	}
+	if err := p.reclaimRuns(s, r, quit); err != nil && !errors.Is(err, errCompactionEnded) {
+		p.Logger().Warn("cannot free the space of removed runs; will retry", zap.Error(err))
+	}
 	clean := p.cleanSingle
 	if p.isReplica() {
 		clean = p.cleanReplica
@@ -209,6 +212,19 @@ func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error 
 			zap.Int64("left", s.log.Size()), zap.Bool("done", res.Done), zap.Duration("took", res.Took))
 	}
 	return nil
+}
+
+// reclaimRuns prepares a pass on a full disk. No retention frees the staging log of a workflow
+// queue. Other topics do without, because a pass first appends their rows and record states, which
+// could use up the reserve.
+func (p *Partition) reclaimRuns(s *stagingState, r timer.CleanRequest, quit <-chan struct{}) error {
+	if !p.config.Load().HoldsRuns {
+		return nil
+	}
+	if hasSealed, err := s.schedule.Reclaim(r.Pace); !hasSealed {
+		return err
+	}
+	return p.Checkpoint(quit)
 }
 
 func (p *Partition) cleanRequest(

@@ -3,7 +3,6 @@ package partition
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math/bits"
 	"sync/atomic"
 
@@ -43,10 +42,6 @@ func (p *Partition) Runs() *Runs {
 	}
 	return p.runs.Load()
 }
-
-// errDistrusted is retriable. A wrong time would end a sleep early, or make a signal late.
-var errDistrusted = fmt.Errorf("%.0wruns do not change while the server's clock is untrusted or a "+
-	"restore is unfinished; see chronos doctor", ErrNotEnoughReplicas)
 
 // enter returns the leadership in which the index and mu.facts together have all facts.
 func (r *Runs) enter(ctx context.Context) (Leadership, error) {
@@ -101,7 +96,8 @@ func (r *Runs) awaitIndexed(ctx context.Context, l Leadership, end batch.Offset)
 }
 
 // Do applies requests in their order. It returns when they are committed, and the wake-ups that are
-// due at once are delivered. After an error they may still take effect.
+// due at once are delivered, unless the runs stand still. After an error they may still take
+// effect.
 func (r *Runs) Do(ctx context.Context, requests []run.Request) (all []run.Result, _ error) {
 	for len(all) < len(requests) { // Each batch applies a request, or forgets values.
 		results, err := r.doSome(ctx, requests[len(all):])
@@ -128,10 +124,12 @@ func (r *Runs) doSome(ctx context.Context, requests []run.Request) ([]run.Result
 		return nil, err
 	}
 	r.count(requests, d.results)
+	if d.isAppended {
+		p.notifyAppended(progress.Staging, d.reached)
+	}
 	if d.ack == nil { // The results may rest on uncommitted batches, or on a successor's absence.
 		return d.results, cmp.Or(r.awaitCommitted(ctx, l, d.end), l.Confirm(ctx))
 	}
-	p.notifyAppended(progress.Staging, d.reached)
 	select {
 	case <-d.ack.Done():
 		_, err = d.ack.Result()
@@ -158,12 +156,13 @@ func (r *Runs) admit(ctx context.Context) error {
 	return nil
 }
 
-// decided is the result of decide. Without a change it has no ack, and rests on the log up to end.
+// decided is the result of decide. Without an ack, it rests on the log up to end.
 type decided struct {
-	results []run.Result
-	ack     *progress.Ack
-	reached []progress.QueuedAck
-	end     batch.Offset
+	results    []run.Result
+	isAppended bool
+	ack        *progress.Ack
+	reached    []progress.QueuedAck
+	end        batch.Offset
 }
 
 func (r *Runs) decide(l Leadership, requests []run.Request) (d decided, _ error) {
@@ -171,8 +170,12 @@ func (r *Runs) decide(l Leadership, requests []run.Request) (d decided, _ error)
 	defer r.mu.Unlock()
 	p, cfg, facts := r.p, r.p.config.Load(), &r.mu.facts
 	now, clockEpoch := p.node.Clock.Stamp()
-	if clockEpoch != 0 || !p.trustsClock() {
+	if clockEpoch != 0 || p.checkRunTime(true) != nil { // Even a result depends on the time.
 		return d, errDistrusted
+	}
+	var heldAt clock.UnixMs
+	if p.isHeld() {
+		heldAt = p.nowFor(cfg.RunRetentionMs)
 	}
 	// Each change moves the log's end, and a lost one is followed by a new epoch. No stamp is zero.
 	stamp := p.nextPosition()
@@ -181,7 +184,7 @@ func (r *Runs) decide(l Leadership, requests []run.Request) (d decided, _ error)
 	results, change, err := run.Decide(facts, requests, run.Context{
 		Now: now, Stamp: run.Stamp(stamp), Partition: p.index, RetentionMs: cfg.RunRetentionMs,
 		MaxDelayMs: cfg.ScheduleMaxDelayMs, Room: cfg.ScheduleMaxPending - facts.index.Pending(),
-		Recent: &r.mu.recent,
+		HeldAt: heldAt, Recent: &r.mu.recent,
 	})
 	if err != nil {
 		return d, cmp.Or(l.Check(), p.readError(err))
@@ -189,6 +192,9 @@ func (r *Runs) decide(l Leadership, requests []run.Request) (d decided, _ error)
 	d.results, d.end = results, facts.end()
 	if change.IsEmpty() {
 		return d, nil
+	}
+	if err := p.checkRunChange(run.AreStops(requests)); err != nil {
+		return d, err
 	}
 	if err := r.appendLocked(l, &change, now, &d); err != nil {
 		return d, err
@@ -207,17 +213,22 @@ func (r *Runs) appendLocked(l Leadership, c *run.Change, now clock.UnixMs, d *de
 	if err != nil {
 		return err
 	}
-	d.ack = progress.NewAck(progress.AppendResult{})
+	if p.hasRoom() { // Otherwise an ack would wait for space, because deliveries do.
+		d.ack = progress.NewAck(progress.AppendResult{})
+	}
 	d.end, d.reached, err = p.appendOwn(b, ownAppend{
 		kind: progress.Staging, waits: true, warms: true,
-		before: func() error { return cmp.Or(p.checkLeader(l.epoch), p.checkRoom(recordsRefusedFrom)) },
+		before: func() error { return p.checkLeader(l.epoch) },
 		onAppended: func(_, end batch.Offset) {
 			p.fenceLocked(end, &info)
 			p.trackDueLocked(end, &info, &appendState{})
-			p.queueAckLocked(progress.Staging,
-				progress.QueuedAck{WaitOffset: end, DueNow: info.DueNow > 0, Ack: d.ack})
+			if d.ack != nil {
+				p.queueAckLocked(progress.Staging,
+					progress.QueuedAck{WaitOffset: end, DueNow: info.DueNow > 0, Ack: d.ack})
+			}
 		},
 	})
+	d.isAppended = err == nil
 	return err
 }
 

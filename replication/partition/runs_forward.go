@@ -32,9 +32,6 @@ func (p *Partition) checkRequests(b batch.Batch, sum *batch.ControlSummary, st *
 		return &batch.ControlError{Header: sum.RunHeader, Reason: fmt.Sprintf("needs a workflow queue, "+
 			"and %s is none; create one with chronos queue create --workflows", p.topic)}
 	}
-	if !p.trustsClock() {
-		return errDistrusted
-	}
 	defer p.node.Validator.Inflate(b, st.limits)()
 	var r batch.Reader
 	if err := r.Reset(b, validator.StoredBytesMax); err != nil {
@@ -42,14 +39,18 @@ func (p *Partition) checkRequests(b batch.Batch, sum *batch.ControlSummary, st *
 	}
 	defer r.Close()
 	sum.Control, sum.Schedules, sum.Misspelled = sum.Records, sum.Records, batch.NameGuess{}
+	st.onlyCancels = true
 	for i := 0; ; i++ {
 		rec, ok, err := r.Next()
-		if err != nil || !ok {
+		if err != nil {
 			return err
+		} else if !ok {
+			return p.checkRunTime(st.onlyCancels)
 		}
 		if err := run.CheckRecord(rec, validator.ControlNames(st.cfg)); err != nil {
 			return &batch.RecordError{Index: i, Err: err}
 		}
+		st.onlyCancels = st.onlyCancels && run.IsStop(rec)
 	}
 }
 

@@ -21,6 +21,8 @@ type Context struct {
 	RetentionMs, MaxDelayMs int64
 	// Room is the number of further wake-ups that the partition's limit allows.
 	Room int64
+	// HeldAt, unless it is 0, takes the place of Now for expiry, because a restore is unfinished.
+	HeldAt UnixMs
 	// Recent, if set, saves reads. It does not change the decision.
 	Recent *Recent
 }

@@ -74,7 +74,7 @@ func (x *decision) load(id string) *draft {
 	}
 	d.Head = d.stored
 	x.drafts[id], x.order = d, append(x.order, d)
-	if d.isExpired(x.Now) {
+	if d.isExpired(cmp.Or(x.HeldAt, x.Now)) {
 		x.forget(d)
 	}
 	return d
@@ -106,7 +106,7 @@ func (x *decision) forget(d *draft) {
 	d.isForgotten, d.isChanged, d.added, d.places = true, true, nil, nil
 	d.isWhole, d.copied = !d.hasRemains, nil
 	if d.hasRemains {
-		d.Due = min(d.Due, x.Now)
+		d.Due = min(d.Due, cmp.Or(x.HeldAt, x.Now))
 	} else {
 		d.Head = Head{ID: d.ID}
 	}
