@@ -200,6 +200,30 @@ func TestASkipOfOverdueRecordsSparesRuns(t *testing.T) {
 	q.checkOrder("waiting")
 }
 
+func TestAnUnfinishedRestoreHandsOutNoTurn(t *testing.T) {
+	harness.Parallel(t)
+	w, backup := newWorkstation(t), t.TempDir()
+	s := harness.Start(t, harness.Options{})
+	q := newFlowQueue(t, "orders", s)
+	q.change(startOrder, "cancelled", run.Done)
+	q.change(startOrder, "terminated", run.Done)
+	w.expect(0, "backup create "+backup+" --http "+s.HTTPAddr(), "")
+	s.Kill()
+
+	s = harness.Prepare(t, harness.Options{})
+	w.expect(0, "restore "+backup+" --data-dir "+s.DataDir(), "")
+	s.Up()
+	q.addrs = []string{s.HTTPAddr()}
+	q.receive("100ms", 0)
+	q.change(httpapi.RunRequest{Op: run.OpCancel}, "cancelled", run.Done)
+	q.change(httpapi.RunRequest{Op: run.OpTerminate}, "terminated", run.Done)
+	q.receive("100ms", 0)
+	w.expect(0, "restore finish --overdue deliver --http "+s.HTTPAddr(), "")
+	if j := q.receive("30s", 1)[0]; j.Run.ID != "cancelled" || !j.Run.IsCancelled || j.Attempt != 1 {
+		t.Errorf("the first turn is attempt %d of %+v", j.Attempt, j.Run)
+	}
+}
+
 func TestManualKcatStartsAndSignalsARun(t *testing.T) {
 	harness.Parallel(t)
 	requireManualPrograms(t)

@@ -426,6 +426,7 @@ func (q *flowQueue) testKafka(addr string) {
 func (q *flowQueue) testRefusals(addr string) {
 	t, ctx := q.t, testContext(q.t)
 	cl, other := newClient(t, addr, kgo.RecordPartitioner(kgo.ManualPartitioner())), createTopic(t, addr, 3)
+	produceSync(t, cl, &kgo.Record{Topic: other, Partition: q.record("refused", "", "", "").Partition})
 	signal := q.record("", "signal", "paid", "").Headers
 	for name, spoil := range map[string]func(r *kgo.Record){
 		"no header":    func(r *kgo.Record) { r.Headers = nil },

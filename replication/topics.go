@@ -34,7 +34,7 @@ func (m *Manager) ChangeConfigs(
 ) error {
 	var t *metadata.Topic
 	var set map[string]*string
-	isProbed := false
+	isProbed, isUnused := false, false
 	plan := func(image *metadata.Image) (c metadata.Command, err error) {
 		if t = image.TopicByID(id); t == nil {
 			return c, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, id)
@@ -55,6 +55,9 @@ func (m *Manager) ChangeConfigs(
 		if err == nil && turnsTieringOn && !isProbed {
 			err = errNeedsProbe
 		}
+		if err == nil && !isUnused && !t.Config.HoldsRuns && next.TopicByID(id).Config.HoldsRuns {
+			err = errNeedsUnused
+		}
 		return c, err
 	}
 	onCommit := func(r metadata.Result) { m.configure(r.Topic) }
@@ -62,6 +65,12 @@ func (m *Manager) ChangeConfigs(
 	if errors.Is(err, errNeedsProbe) {
 		if err = m.prepareRemote(context.Background()); err == nil {
 			isProbed = true
+			err = m.change(validateOnly, plan, onCommit)
+		}
+	}
+	if errors.Is(err, errNeedsUnused) {
+		if err = m.checkUnused(context.Background(), t); err == nil {
+			isUnused = true
 			err = m.change(validateOnly, plan, onCommit)
 		}
 	}

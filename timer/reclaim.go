@@ -2,7 +2,7 @@ package timer
 
 import "errors"
 
-// This file starts a cleaning pass on a full disk, where the usual threshold might never be reached.
+// This file starts a cleaning pass on a full disk, where the log cannot grow to the threshold.
 // See "Reclaiming" in DESIGN.md.
 
 // A pass must free reclaimBytesMin, and 1/reclaimPart of what it may have to copy.

@@ -10,8 +10,9 @@ const RunRetentionMin = 3_600_000
 var workflowConfigs = []ConfigDef{
 	{
 		Name: ConfigWorkflowEnable, Type: ConfigBoolean, Default: "false", TopicOnly: true,
-		Doc: "Whether the topic is a workflow queue, whose records start, signal and cancel runs. It " +
-			"is fixed when the topic is created, and so is the partition count.",
+		Doc: "Whether the topic is a workflow queue, whose records start, signal and cancel runs. Only " +
+			"a topic that has never had a record can become one. It then stays one, and keeps its " +
+			"partition count.",
 		store: func(c *TopicConfig, v value) { c.HoldsRuns = v.boolean },
 	},
 	{
@@ -37,12 +38,16 @@ func (m *Image) WorkflowQueue(name string) *Topic {
 	return nil
 }
 
-// CheckRuns rejects an effective config that would take the topic's runs away, or hide its records.
-// was is the topic before the change, or nil if it is new.
+// FeatureAdoption is the RPC that asks the leaders of a topic whether it is unused.
+var FeatureAdoption = Feature{8, "turning an existing topic into a workflow queue"}
+
+// CheckRuns rejects an effective config that would take the topic's runs away, or hide its jobs.
+// was is the topic before the change, or nil if it is new. The caller must also check that a topic
+// is unused before it becomes a workflow queue.
 func (t *Topic) CheckRuns(c *TopicConfig, was *Topic) error {
 	switch {
-	case was != nil && was.Config.HoldsRuns != c.HoldsRuns:
-		return rejectConfig("%s cannot change after %s was created; create another queue",
+	case was != nil && was.Config.HoldsRuns != c.HoldsRuns && was.HoldsJobs():
+		return rejectConfig("%s cannot change, because %s belongs to a queue; create another queue",
 			ConfigWorkflowEnable, t.Name)
 	case c.HoldsRuns && !c.ScheduleEnable:
 		return rejectConfig("%s is a workflow queue, whose runs need %s=true", t.Name,

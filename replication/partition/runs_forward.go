@@ -29,8 +29,7 @@ func (p *Partition) checkRequests(b batch.Batch, sum *batch.ControlSummary, st *
 		if sum.RunHeader == "" || !st.cfg.ScheduleEnable || st.options.IsCopy {
 			return nil
 		}
-		return &batch.ControlError{Header: sum.RunHeader, Reason: fmt.Sprintf("needs a workflow queue, "+
-			"and %s is none; create one with chronos queue create --workflows", p.topic)}
+		return p.refuseRequest(sum.RunHeader, st)
 	}
 	defer p.node.Validator.Inflate(b, st.limits)()
 	var r batch.Reader
@@ -54,19 +53,58 @@ func (p *Partition) checkRequests(b batch.Batch, sum *batch.ControlSummary, st *
 	}
 }
 
+// refuseRequest returns the error for a request to another topic. It is retriable for as long as a
+// declaration may still make that a workflow queue.
+func (p *Partition) refuseRequest(header string, st *appendState) error {
+	isUnused, err := p.IsUnused()
+	switch {
+	case err != nil:
+		return p.readError(err)
+	case isUnused && !st.cfg.HoldsJobs(), p.config.Load().HoldsRuns: // It may just have become one.
+		return fmt.Errorf("%.0wthe header %s needs a workflow queue, and %s is none yet; declare it, or "+
+			"run chronos queue create --workflows", ErrNotEnoughReplicas, header, p.topic)
+	}
+	return &batch.ControlError{Header: header, Reason: fmt.Sprintf("needs a workflow queue, and %s is "+
+		"none; create one with chronos queue create --workflows", p.topic)}
+}
+
+var errIsUsed = errors.New("the partition has a record")
+
+// IsUnused reports whether the partition has never stored anything but transaction markers. A
+// producer whose requests are refused leaves those when it aborts.
+func (p *Partition) IsUnused() (bool, error) {
+	if p.log.Start() > 0 || !p.IsStagingEmpty() {
+		return false, nil
+	}
+	err := p.log.Headers(0, p.log.End(), func(h batch.Batch, _ int) error {
+		if h.IsControl() {
+			return nil
+		}
+		return errIsUsed
+	})
+	if errors.Is(err, errIsUsed) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 var errNoForwarder = errors.New("the server does not serve its queues yet")
 
 // forward sends staged requests to their homes. Unlike a cancellation, none may skip an offline
 // partition.
 func (p *Partition) forward(propagations []staging.Propagation, quit <-chan struct{}) error {
-	requests := make([]run.Request, len(propagations))
+	requests := make([]run.Request, 0, len(propagations))
 	for i := range propagations {
-		var err error
-		requests[i], err = run.Forwarded(propagations[i].Request, p.index)
+		staged := propagations[i].Request
+		if staged == nil { // A schedule ID came while the topic was becoming a workflow queue.
+			continue
+		}
+		request, err := run.Forwarded(staged, p.index)
 		if err != nil {
 			return fmt.Errorf("read the request at staging offset %d of partition %s: %w",
-				propagations[i].Request.Position.Offset, p.Name(), err)
+				staged.Position.Offset, p.Name(), err)
 		}
+		requests = append(requests, request)
 	}
 	if p.node.Queues == nil || p.node.Queues.forwarder.Load() == nil {
 		return p.remoteError(errNoForwarder)

@@ -123,6 +123,7 @@ func NewOperations(peers *cluster.Peers, n Node, pausesAtOnce int) *Operations {
 	expiredOp.serve(c)
 	historyOp.serve(c)
 	olderHistoryOp.serve(c)
+	unusedOp.serve(c)
 	return c
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // retryPause is the time between two attempts.
@@ -174,12 +175,18 @@ func (c *Creation) validate(ctx context.Context, p *Plan) error {
 // apply runs the steps of a plan. The group's configs come before a new topic, because workers may
 // be waiting for that topic, and would otherwise start with Kafka's defaults.
 func (c *Creation) apply(ctx context.Context, p *Plan) error {
+	growFirst := func() error { return nil }
+	growLast := func() error { return c.admin.addPartitions(ctx, false, &p.Topic) }
+	if slices.Contains(p.Topic.Set, metadata.ConfigWorkflowEnable) { // A workflow queue cannot grow.
+		growFirst, growLast = growLast, growFirst
+	}
 	return inOrder(
+		growFirst,
 		func() error { return c.admin.createTopics(ctx, false, &p.DeadLetters) },
 		func() error { return c.admin.setConfigs(ctx, false, p) },
 		func() error { return c.admin.createTopics(ctx, false, &p.Topic) },
 		func() error { return c.admin.setOffsets(ctx, p) },
-		func() error { return c.admin.addPartitions(ctx, false, &p.Topic) },
+		growLast,
 	)
 }
 

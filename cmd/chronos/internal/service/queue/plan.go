@@ -126,6 +126,7 @@ func makePlan(o *options, s *state) Plan {
 	}
 	topic, deadLetters, group := o.wanted(s.deadLetterTopic)
 	o.liftMaximum(group, s.group)
+	o.growAdopted(topic, s)
 	if s.follows != "" {
 		yield(deadLetters)
 		yield(group)

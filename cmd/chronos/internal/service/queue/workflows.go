@@ -71,7 +71,9 @@ func (o *options) checkChange(s *state) error {
 
 func (o *options) workflowSettings() (all []setting) {
 	if o.holdsRuns {
-		all = append(all, setting{name: metadata.ConfigWorkflowEnable, value: "true", isRequired: true})
+		all = append(all, setting{ // The server refuses it for a topic that has had records.
+			name: metadata.ConfigWorkflowEnable, value: "true", isRequired: true, isHarmless: true,
+		})
 	}
 	if o.flags.Changed("retention") {
 		s := o.chosen("retention", metadata.ConfigWorkflowRetention, o.runRetention)
@@ -79,6 +81,24 @@ func (o *options) workflowSettings() (all []setting) {
 		all = append(all, s)
 	}
 	return all
+}
+
+// adopts reports whether an existing topic is to become a workflow queue, because it may only have
+// been created by a producer that came first.
+func (o *options) adopts(s *state) bool {
+	isOwn := func(name string) bool { return s.topic.isSet[name] && isTrue(s.topic.values[name]) }
+	holdsJobs := len(s.groupTopics) > 0 || isOwn(metadata.ConfigRetentionWaits) ||
+		isOwn(metadata.ConfigDeadLetterQueue)
+	return o.holdsRuns && s.topic.exists && !s.holdsRuns() && !holdsJobs
+}
+
+// growAdopted gives an adopted topic the partitions of a new one, because it can never grow later.
+func (o *options) growAdopted(topic []setting, s *state) {
+	for i := range topic {
+		if topic[i].name == SettingPartitions && o.adopts(s) {
+			topic[i].replaces = true
+		}
+	}
 }
 
 // checkKind refuses to treat a workflow queue as one for jobs, and the reverse.
@@ -89,7 +109,7 @@ func (o *options) checkKind(s *state) error {
 	case o.holdsRuns && slices.ContainsFunc(s.groupTopics, func(t string) bool { return t != o.name }):
 		return service.Errorf("the share group %s reads other topics, and a workflow queue needs its "+
 			"own; choose another name", o.name)
-	case !s.topic.exists || holdsRuns == o.holdsRuns:
+	case !s.topic.exists || holdsRuns == o.holdsRuns || o.adopts(s):
 		return nil
 	case holdsRuns:
 		return service.Errorf("%s is a workflow queue; add --workflows, or choose another name", o.name)
