@@ -19,7 +19,7 @@ var errNeedsUnused = errors.New("the topic is not known to be unused")
 
 // checkUnused refuses to make a workflow queue of a topic whose records that would hide.
 func (m *Manager) checkUnused(ctx context.Context, t *metadata.Topic) error {
-	if err := m.Image().Require(metadata.FeatureAdoption); err != nil && m.broker != nil {
+	if err := m.Image().Require(metadata.FeatureAdoption); err != nil {
 		return fmt.Errorf("%w: %w", metadata.ErrInvalidConfig, err)
 	}
 	isUnused, err := m.Operations.IsUnused(ctx, t.Name)

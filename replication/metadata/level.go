@@ -23,6 +23,10 @@ type Feature struct {
 // release that no longer runs beside 0.7.0, which is 0.9.0 at the earliest, may delete it.
 var FeatureRestarts = Feature{8, "a restart"}
 
+// FeatureAdoption covers the RPC that asks the leaders of a topic whether it is unused. The same
+// release may delete it.
+var FeatureAdoption = Feature{8, "turning an existing topic into a workflow queue"}
+
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }
 

@@ -38,9 +38,6 @@ func (m *Image) WorkflowQueue(name string) *Topic {
 	return nil
 }
 
-// FeatureAdoption is the RPC that asks the leaders of a topic whether it is unused.
-var FeatureAdoption = Feature{8, "turning an existing topic into a workflow queue"}
-
 // CheckRuns rejects an effective config that would take the topic's runs away, or hide its jobs.
 // was is the topic before the change, or nil if it is new. The caller must also check that a topic
 // is unused before it becomes a workflow queue.

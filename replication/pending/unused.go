@@ -19,8 +19,8 @@ var unusedOp = fanOut[struct{}, bool]{
 	},
 }
 
-// IsUnused reports whether partition.Partition.IsUnused holds for a whole topic. In a cluster it
-// needs metadata.FeatureAdoption.
+// IsUnused reports whether partition.Partition.IsUnused holds for a whole topic. It needs
+// metadata.FeatureAdoption.
 func (c *Operations) IsUnused(ctx context.Context, topic string) (bool, error) {
 	all, _, err := unusedOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, struct{}{})
 	return err == nil && !slices.Contains(all, false), err
