@@ -135,5 +135,5 @@ func TestFewPoints(t *testing.T) {
 	t.Log(sum.String())
 }
 
-// TestSeedsThatHaveFailed is a part of make test. Add every seed with which a history fails.
+// TestSeedsThatHaveFailed runs in every gate. Add every seed with which a history fails.
 func TestSeedsThatHaveFailed(t *testing.T) { runSeeds(t, []uint64{16317466613136896415}, 1) }

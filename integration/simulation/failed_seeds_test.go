@@ -12,7 +12,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestSeedsThatHaveFailed is a part of make test. Add every seed with which a history fails.
+// TestSeedsThatHaveFailed runs in every gate. Add every seed with which a history fails.
 func TestSeedsThatHaveFailed(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct {

@@ -17,6 +17,22 @@ const (
 	gateUpgrades = `^Test(Old|RollingUpgrade$)`
 )
 
+// The gate has no time for these tests. Each takes at least 5 s of CPU, with its servers.
+var (
+	longSimulations = named(`Points EveryPoint EveryFault Histories HistoriesOnABadDisk
+		FewHistories FewSharedHistories FewSchedules FewClusters FewWholeClusters FewRacks
+		FewMemberChanges FewDirectories FewReassignments FewBackups FewRegroups FewSmallDisks
+		FewTieredClusters EveryCrashPoint TieredLeaderFreezesAtEachStep ALargeCluster
+		RecoveryIsFinishedAfterACrash PowerFailsAtEachStepOfARegroup SimulatedQueues`)
+	longWithServers = named(`ShareOperator KillUnderRetriesAndLetters JobControl
+		RetentionWaitsForShareGroups RetentionWaitsForDeadJobs DeploymentInAnyOrder
+		PermissionsAcrossBrokers ShareLagAndDropsWithoutWorkers CancelledAndUniqueJobs
+		ReasonsSurviveRestarts SecurityCommands DeadLetterKeepsTheRecordToWhichItPoints
+		QueueHealthInACluster ShareWorkersOutliveALeader Overview TeamsOverHTTP IDHistorySurvives
+		OperatorAtAnyBroker AResetLeavesOutCancelledJobsAfterFailovers TwoOfThreeDisksAreLost
+		EveryShareGroupKeepsItsFailedJobs ASteadyWorkerLosesNoLock RetriedCancellationAtANewLeader`)
+)
+
 const (
 	product = "cmd/... replication/... groups/... kafkaproto/... timer/... log/..."
 	// testTools has the packages below integration whose tests start no binary of the server.
@@ -27,6 +43,7 @@ const (
 // These inputs of several steps lie outside their packages.
 const (
 	unitFiles     = `kafkaproto/APIS\.md|docs/security/access\.md|packaging/(chronosdb\.service|helm/chronosdb/Chart\.yaml|clients/(python/pyproject\.toml|node/package\.json))`
+	serverFiles   = `packaging/[^/]+\.(service|timer|json|yaml)$|cmd/chronos/testdata/.*\.zst$`
 	goFiles       = `.*\.go$|.*/go\.(mod|sum)$`
 	libraries     = `packaging/clients/(build|(python|node)/(src/|[^/]+$))|LICENSE`
 	libraryRunner = `\.ci/appclients|packaging/clients/testdata/|docs/examples/(python|node)/`
@@ -50,12 +67,14 @@ var table = []step{
 	},
 	{
 		name: "servers", tier: gate, server: true, programs: seaweedFS,
-		reads:    `packaging/[^/]+\.(service|timer|json|yaml)$|cmd/chronos/testdata/.*\.zst$`,
-		commands: []command{test("integration "+seaweed, skip(rules, manual, alertRules))},
+		reads: serverFiles,
+		commands: []command{
+			test("integration "+seaweed, skip(rules, manual, alertRules, longWithServers)),
+		},
 	},
 	{
 		name: "simulations", tier: gate,
-		commands: []command{test("integration/simulation integration/crash")},
+		commands: []command{test("integration/simulation integration/crash", skip(longSimulations))},
 	},
 	{
 		name: "few_faults", tier: gate, server: true,
@@ -75,7 +94,7 @@ var table = []step{
 	},
 	{
 		name: "simulated_queues", tier: gate,
-		commands: []command{test("integration/ids", skip(`^Test(Real|Libraries$)`))},
+		commands: []command{test("integration/ids", skip(`^Test(Real|Libraries$)`, longSimulations))},
 	},
 	{
 		name: "upgrades", tier: gate, server: true,
@@ -148,10 +167,16 @@ var table = []step{
 		},
 	},
 	{
-		name: "simulated_clusters", tier: nightly, startedBy: `integration/simulation/`,
+		name: "long_simulations", tier: nightly, startedBy: `integration/(simulation|crash)/`,
 		commands: []command{
-			test("integration/simulation", run(`^TestFewWholeClusters$`), []string{"-wholecluster.few=200"}),
+			test("integration/simulation", run(longSimulations), []string{"-wholecluster.few=200"}),
+			test("integration/crash integration/ids", run(longSimulations)),
 		},
+	},
+	{
+		name: "long_servers", tier: nightly, server: true, reads: serverFiles,
+		startedBy: `integration/share_\w+_test\.go$`,
+		commands:  []command{test("integration", run(longWithServers))},
 	},
 	{
 		name: "clients", tier: nightly, server: true, isAlone: true,
@@ -301,6 +326,11 @@ var table = []step{
 }
 
 var withoutAssertions = []string{"-tags="}
+
+// named returns an expression that matches tests by their names without "Test".
+func named(tests string) string {
+	return "^Test(" + strings.Join(strings.Fields(tests), "|") + ")$"
+}
 
 func run(tests string) []string { return []string{"-run=" + tests} }
 
