@@ -1,11 +1,9 @@
 // Ties a job that a handler adds under its own ID to the handler's job. The server drops such a
 // successor if a cancellation has reached its parent, which the worker may not know yet.
 
-import type { Received } from './job.js';
-
 const { AsyncLocalStorage } = process.getBuiltinModule('node:async_hooks');
 
-type Link = Pick<Received, 'topic' | 'id' | 'parent'>;
+type Link = { topic: string; id?: string | undefined; parent?: string | undefined };
 
 const current = new AsyncLocalStorage<Link>();
 

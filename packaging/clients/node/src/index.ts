@@ -1,7 +1,6 @@
 // The package is built once, as CommonJS, so that `import` and `require` get the same classes.
 // Its files take Node.js's modules from `process`, because an ES module's bundle has no `require`.
 export { Client, Queue } from './client.js';
-export type { QueueSettings, WorkOptions } from './client.js';
 export {
   AuthError,
   ChronosError,
@@ -13,7 +12,7 @@ export {
   UnavailableError,
 } from './errors.js';
 export type { Around, HandleOptions, Handling } from './handling.js';
-export { Defer, FinalError, RetryError } from './job.js';
+export type { EndState } from './history.js';
 export type { Handler, Job } from './job.js';
 export type { Transaction } from './outbox.js';
 export { BatchError } from './producer.js';
@@ -25,11 +24,23 @@ export type {
   JobOptions,
   TransactionOptions,
 } from './record.js';
+export type { QueueSettings } from './settings.js';
 export type { JobState, JobStatus } from './status.js';
 export type { ClientOptions } from './transport.js';
-export type { Worker, WorkerOptions } from './worker.js';
-export { ChildError, RunCancelled, RunFailed, StepError, workflow } from './workflow.js';
-export type { EndState, Run, Signal, Step, StepOptions, Stored, Workflow } from './workflow.js';
+export { Defer, FinalError, RetryError } from './verdict.js';
+export type { WorkOptions, Worker, WorkerOptions } from './worker.js';
+export { ChildError, RunFailed, StepError, workflow } from './workflow.js';
+export type {
+  MapOptions,
+  Restart,
+  Run,
+  Signal,
+  Step,
+  StepOptions,
+  Stored,
+  UndoOptions,
+  Workflow,
+} from './workflow.js';
 export { Workflows } from './workflows.js';
 export type {
   RunOutcome,

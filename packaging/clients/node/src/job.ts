@@ -1,8 +1,6 @@
-import type { Duration } from './record.js';
-import type { ReceivedRun, Retry } from './turn.js';
+import type { ReceivedRun } from './history.js';
 import { describeRounding } from './value.js';
-
-const { inspect, types } = process.getBuiltinModule('node:util');
+import { FinalError } from './verdict.js';
 
 /** One attempt of a job. */
 export interface Job<T = unknown> {
@@ -33,56 +31,6 @@ export interface Job<T = unknown> {
 /** Completes the job by returning, and fails the attempt by throwing. */
 export type Handler<T = unknown> = (job: Job<T>) => unknown;
 
-/** A handler throws this to make its job dead at once. */
-export class FinalError extends Error {
-  override name = 'FinalError';
-}
-
-/** A handler throws this to fail the attempt, and to replace the backoff with `delay`. */
-export class RetryError extends Error {
-  override name = 'RetryError';
-  constructor(
-    message: string,
-    readonly delay: Duration,
-    options?: ErrorOptions,
-  ) {
-    super(message, options);
-  }
-}
-
-/** A handler throws this to put its job off, without using an attempt. */
-export class Defer extends Error {
-  override name = 'Defer';
-  constructor(readonly delay: Duration) {
-    super('the job is put off');
-  }
-}
-
-const ERRORS_MAX = 5;
-
-/**
- * Returns what a handler has thrown, with its stack and its causes. It leaves out an error's other
- * fields, because those of an HTTP library have the request's credentials.
- */
-export function reasonOf(thrown: unknown): string {
-  const errors = [thrown];
-  const texts: string[] = [];
-  for (const error of errors) {
-    if (texts.length === ERRORS_MAX) break;
-    if (!(error instanceof Error || types.isNativeError(error))) {
-      texts.push(inspect(error, { depth: 0 }));
-      continue;
-    }
-    const frames = `${error.stack}`.split('\n').filter((line) => /^\s+at /.test(line));
-    // A subclass inherits the name "Error", unless it sets its own.
-    const type = (error.name === 'Error' && error.constructor?.name) || error.name;
-    texts.push([`${type}: ${error.message}`, ...frames].join('\n'));
-    if (error.cause !== undefined) errors.push(error.cause);
-    if (error instanceof AggregateError) errors.push(...error.errors.slice(0, ERRORS_MAX));
-  }
-  return texts.join('\nCaused by: ');
-}
-
 function parseData(json: string): unknown {
   let data: unknown;
   try {
@@ -93,6 +41,24 @@ function parseData(json: string): unknown {
   const rounding = describeRounding('job.data', json);
   if (rounding) throw new FinalError(`${rounding}; add it as a string, or read job.raw`);
   return data;
+}
+
+/** The defaults of steps. */
+export interface Retry {
+  attempts: number;
+  backoff_ms: number;
+  backoff_factor: number;
+  backoff_max_ms: number;
+  backoff_jitter: number;
+}
+
+/** What a worker needs of the steps that a turn runs. */
+export interface Stepping {
+  /** Names a step that ignores its time limit, and whose attempt is counted. */
+  readonly stuck?: string;
+  /** Enforces the steps' limits, and keeps that of the job from ending a step. */
+  tend(now: number, patienceMs: number): void;
+  flush(): Promise<void>;
 }
 
 /** A job in the response to a poll. */
@@ -142,6 +108,12 @@ export class Attempt<T = unknown> implements Job<T> {
   isSettled = false;
   /** A run should begin no further step. */
   isWorkerClosing = false;
+  timeoutMs = Infinity;
+  /** When the time limit has begun, which a commit moves. */
+  limitFrom = 0;
+  steps?: Stepping;
+  /** The first exception of a step that the application has not asked for. */
+  unexpected?: { error: unknown };
   /** Is much cheaper than a listener of `signal`. */
   onStop?: () => void;
   readonly #received: Received;

@@ -13,9 +13,8 @@ interface Lock {
   /** When the lock runs out, by the monotonic clock. */
   endsAt: number;
   isRenewable: boolean;
-  /** When the time limit ends, and after that when the handler counts as stuck. */
-  overdueAt: number;
-  stuckAt: number;
+  /** When the handler counts as stuck. It is set at the end of the time limit. */
+  stuckAt?: number;
 }
 
 /** What a poll says about its jobs. */
@@ -63,9 +62,9 @@ export class Locks {
     // A late response may have waited for a frozen process, while another worker got its jobs.
     const isLate = now - sentAt > lockMs / 3;
     const endsAt = (isLate ? now : sentAt) + lockMs;
-    const overdueAt = now + timeout_ms;
     for (const job of jobs) {
-      this.#held.set(job, { endsAt, isRenewable: true, overdueAt, stuckAt: Infinity });
+      this.#held.set(job, { endsAt, isRenewable: true });
+      [job.timeoutMs, job.limitFrom] = [timeout_ms, now];
     }
     if (!this.#timer) {
       this.#timer = setInterval(() => this.#tick(), TICK_MS);
@@ -140,13 +139,14 @@ export class Locks {
   }
 
   #checkTimeLimit(job: Attempt, lock: Lock, now: number): void {
-    if (now >= lock.overdueAt) {
-      lock.overdueAt = Infinity;
-      lock.stuckAt = now + STUCK_MS;
-      this.#stop(job, 'overdue', 'it has reached its time limit');
-    } else if (now >= lock.stuckAt) {
+    job.steps?.tend(now, STUCK_MS);
+    if (lock.stuckAt === Infinity) return;
+    if (job.steps?.stuck || now >= (lock.stuckAt ?? Infinity)) {
       lock.stuckAt = Infinity;
       this.#onStuck(job);
+    } else if (lock.stuckAt === undefined && now >= job.limitFrom + job.timeoutMs) {
+      lock.stuckAt = now + STUCK_MS;
+      this.#stop(job, 'overdue', 'it has reached its time limit');
     }
   }
 

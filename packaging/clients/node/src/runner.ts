@@ -8,19 +8,12 @@ import {
   UnavailableError,
 } from './errors.js';
 import { type Around, type Group, runToEnd } from './handling.js';
-import {
-  Attempt,
-  Defer,
-  FinalError,
-  type Handler,
-  type Received,
-  RetryError,
-  reasonOf,
-} from './job.js';
+import { Attempt, type Handler, type Received } from './job.js';
 import { Locks, STUCK_MS, type Settled, type Terms } from './locks.js';
 import { ATTEMPT_MS } from './patience.js';
 import { type Duration, durationText } from './record.js';
 import type { Transport } from './transport.js';
+import { judge, reasonOf, shorten } from './verdict.js';
 import {
   Latch,
   TIMER_MAX_MS,
@@ -63,8 +56,8 @@ const OVERDUE = "time limit: the attempt has taken longer than the queue's timeo
 let suspect: Attempt | undefined;
 
 /** A wait that is computed from a point in time may have become negative. */
-function delayText(delay: Duration): string | undefined {
-  if (delay === undefined || delay === null) return undefined;
+function delayText(delay?: Duration): string | undefined {
+  if (delay === undefined) return undefined;
   return String(durationText(typeof delay === 'number' ? Math.max(delay, 0) : delay));
 }
 
@@ -99,7 +92,7 @@ export class Runner {
   #wake = () => {};
 
   /** The first failure that a handler has not asked for. `runNext` throws it. */
-  #unexpected?: { error: unknown };
+  #unexpected?: { error: unknown } | undefined;
 
   constructor(transport: Transport, group: Group, settings: Settings) {
     this.#transport = transport;
@@ -267,6 +260,7 @@ export class Runner {
     this.#running.delete(job.position);
     this.#stuck.delete(job);
     if (suspect === job) suspect = undefined;
+    this.#unexpected ??= job.unexpected;
     if (job.isSettled) {
       if (failure) {
         this.#unexpected ??= failure;
@@ -288,8 +282,9 @@ export class Runner {
   }
 
   #onStuck(job: Attempt): void {
+    const who = job.steps?.stuck ? `${job.steps.stuck} of ${job}` : job;
     const text =
-      `${job} still runs ${STUCK_MS / 1000} s after its time limit, so the worker ends; ` +
+      `${who} still runs ${STUCK_MS / 1000} s after its time limit, so the worker ends; ` +
       'let the process restart, and pass job.signal to whatever the handler waits for';
     this.#transport.log(text);
     this.#stuck.add(job);
@@ -313,24 +308,16 @@ export class Runner {
       this.#unexpected ??= { error: invalid };
       this.#sendFailure(job, reasonOf(invalid), { final: true });
     };
-    if (error instanceof Defer) {
-      void this.#report('defer', [job], { in: delayText(error.delay) }, onRefusal);
-    } else if (error instanceof RetryError) {
-      this.#sendFailure(job, reasonOf(error), { retry_in: delayText(error.delay) }, onRefusal);
-    } else {
-      const final = error instanceof FinalError;
-      if (!final) this.#unexpected ??= { error };
-      this.#sendFailure(job, reasonOf(error), { final });
-    }
+    const { kind, delay, isExpected } = judge(error);
+    if (!isExpected) this.#unexpected ??= { error };
+    if (kind === 'defer') void this.#report('defer', [job], { in: delayText(delay) }, onRefusal);
+    else if (delay === undefined)
+      this.#sendFailure(job, reasonOf(error), { final: kind === 'final' });
+    else this.#sendFailure(job, reasonOf(error), { retry_in: delayText(delay) }, onRefusal);
   }
 
-  #sendFailure(job: Attempt, reason: string, fields: Fields = {}, onRefusal?: OnRefusal): void {
-    if (reason.length > REASON_CHARACTERS_MAX) {
-      const half = REASON_CHARACTERS_MAX / 2; // The stack and the causes follow a long message.
-      reason = `${reason.slice(0, half)}…${reason.slice(1 - half)}`;
-    }
-    // The round trip replaces halves of surrogate pairs, which are not valid in JSON.
-    reason = Buffer.from(reason).toString();
+  #sendFailure(job: Attempt, text: string, fields: Fields = {}, onRefusal?: OnRefusal): void {
+    const reason = shorten(text, REASON_CHARACTERS_MAX);
     this.#transport.log(`attempt ${job.attempt} of ${job} has failed: ${reason}`);
     void this.#report('fail', [job], { ...fields, reason }, onRefusal);
   }
@@ -384,8 +371,13 @@ export class Runner {
 
   /** Sends the last outcomes. It throws if a job was stuck, which should end the process at once. */
   async finish(): Promise<void> {
+    const flushed = new Latch();
+    void Promise.all([...this.#stuck].map((job) => job.steps?.flush())).then(() => flushed.set());
+    await pause(LAST_REPORTS_MS, flushed);
     for (const job of this.#stuck) {
-      if (job.stopped !== 'lost') this.#sendFailure(job, `${OVERDUE}, and ignores its signal`);
+      // The attempt of a stuck step counts, so that of its job need not.
+      if (job.stopped !== 'lost' && job.steps?.stuck) void this.#report('defer', [job]);
+      else if (job.stopped !== 'lost') this.#sendFailure(job, `${OVERDUE}, and ignores its signal`);
       job.stop('lost', 'its attempt has failed');
       this.#locks.release(job);
     }

@@ -120,7 +120,7 @@ async function advance(transport: Transport, by: Duration): Promise<void> {
 }
 
 async function advanceDraining(transport: Transport, ms: number, queue: Workflows): Promise<void> {
-  const path = `schedules?topic=${encodeURIComponent(queue.name)}&limit=1`;
+  const path = `schedules?topic=${encodeURIComponent(queue.name)}&order=due&limit=1`;
   await queue.drain();
   // The clock also runs by itself, so only the jumps count. They reach a deadline that is `ms` away.
   for (let leftMs = ms; leftMs > 0;) {

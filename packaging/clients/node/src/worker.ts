@@ -1,6 +1,6 @@
 // A worker is a runner for each group. They share the hook and one shutdown.
 import { InvalidError, checkNames } from './errors.js';
-import { type Around, type Handling, groupsOf } from './handling.js';
+import { type Around, type HandleOptions, type Handling, groupsOf } from './handling.js';
 import { Runner } from './runner.js';
 import type { Transport } from './transport.js';
 
@@ -9,6 +9,8 @@ export interface WorkerOptions<T = unknown> {
   graceMs?: number | undefined;
   around?: Around<T> | undefined;
 }
+
+export interface WorkOptions<T = unknown> extends HandleOptions, WorkerOptions<T> {}
 
 export interface Worker {
   /**

@@ -1,17 +1,39 @@
-// What an application's workflows see. turn.ts runs them.
+// What an application's workflows see. calls.ts has what their calls do.
 import { ChronosError, InvalidError, checkNames } from './errors.js';
+import type { EndState } from './history.js';
 import type { Duration } from './record.js';
+import { brand } from './verdict.js';
 
-/** The defaults of the retries are the queue's settings. */
-export interface StepOptions {
-  /** Whether the step runs in a cancelled run. One in a branch or behind a limiter must say. */
-  compensates?: boolean | undefined;
+export const NAME_BYTES_MAX = 255;
+
+/** The defaults are the queue's settings. */
+export interface UndoOptions {
   attempts?: number | undefined;
   backoff?: Duration | undefined;
   backoffFactor?: number | undefined;
   backoffMax?: Duration | undefined;
   backoffJitter?: number | undefined;
+  /** Limits one attempt. "forever" means no limit. */
+  timeout?: Duration | undefined;
 }
+
+export interface StepOptions<R = unknown> extends UndoOptions {
+  /** Runs if the run is cancelled or fails. It gets the step's result, if there is one. */
+  undo?: ((result: R | undefined, step: Step) => unknown) | undefined;
+}
+
+export interface MapOptions<R = unknown> {
+  /** Runs for each completed child, with its result, if the run is cancelled or fails. */
+  undo?: ((result: R, step: Step) => unknown) | undefined;
+}
+
+/** What `run.restart` gives a workflow to return. */
+export class Restart {
+  declare private readonly isRestart: true;
+}
+
+/** The result of a child, which is that of its last round. */
+type Result<R> = Stored<Exclude<R, Restart>>;
 
 /** One attempt of a step. Its fields are like those of a `Job`. */
 export interface Step {
@@ -33,8 +55,6 @@ type StoredPart<T> = T extends { toJSON(): infer J }
     ? T
     : { [K in keyof T]: unknown extends T[K] ? T[K] : StoredPart<T[K]> };
 
-export type EndState = 'completed' | 'failed' | 'cancelled' | 'terminated';
-
 /**
  * One execution of a workflow. Each turn calls the function from its start, and a call with a stored
  * outcome returns at once. Other code may therefore depend only on those outcomes and on `data`.
@@ -43,13 +63,20 @@ export type EndState = 'completed' | 'failed' | 'cancelled' | 'terminated';
 export interface Run<T = unknown> {
   readonly id: string;
   readonly data: T;
-  /** The version of the workflow with which this run began. */
+  /** The version of the workflow with which this run has begun, or has last restarted. */
   readonly version: number;
+  /** The number of restarts so far. */
+  readonly round: number;
   /**
    * Stores the function's result as JSON, with null for undefined, and returns the stored form. A
-   * step can run twice after a fault. Steps may run concurrently, but not beside other calls.
+   * step can run twice after a fault, so give `stepKey(name)` to whatever it calls. Steps may run
+   * concurrently.
    */
-  step<R>(name: string, fn: (step: Step) => R, options?: StepOptions): Promise<Stored<Awaited<R>>>;
+  step<R>(
+    name: string,
+    fn: (step: Step) => R,
+    options?: StepOptions<NoInfer<Stored<Awaited<R>>>>,
+  ): Promise<Stored<Awaited<R>>>;
   sleep(name: string, duration: Duration): Promise<void>;
   /** Consumes the oldest signal with one of the names, or returns undefined at the timeout. */
   wait<S = unknown>(
@@ -58,9 +85,27 @@ export interface Run<T = unknown> {
     options?: { timeout?: Duration | undefined },
   ): Promise<Signal<S> | undefined>;
   /** Runs a child for each item, and returns their results in order. */
-  map<C, R>(name: string, child: Workflow<C, R> | string, items: Iterable<C>): Promise<Stored<R>[]>;
+  map<C, R>(
+    name: string,
+    child: Workflow<C, R> | string,
+    items: Iterable<C>,
+    options?: MapOptions<NoInfer<Result<R>>>,
+  ): Promise<Result<R>[]>;
   /** Runs one child. */
-  call<C, R>(name: string, child: Workflow<C, R> | string, data: C): Promise<Stored<R>>;
+  call<C, R>(
+    name: string,
+    child: Workflow<C, R> | string,
+    data: C,
+    options?: MapOptions<NoInfer<Result<R>>>,
+  ): Promise<Result<R>>;
+  /** Declares a step that runs only if the run is cancelled or fails. */
+  undo(name: string, fn: (step: Step) => unknown, options?: UndoOptions): void;
+  /** Drops the undos that are declared so far. */
+  keep(): void;
+  /** Once the function returns, the run forgets its past, and begins again with `data`. */
+  restart(data: T): Restart;
+  /** Returns an idempotency key that is the same only for this name in this run and round. */
+  stepKey(name: string): string;
   /** Sets the value that `get` shows, of at most 1 KiB. */
   progress(value: unknown): void;
 }
@@ -89,7 +134,7 @@ export function workflow<T = unknown, R = unknown>(
 
 export function checkName(what: string, name: unknown): asserts name is string {
   const isText = typeof name === 'string' && name !== '' && name.isWellFormed();
-  if (isText && Buffer.byteLength(name) <= 255) return;
+  if (isText && Buffer.byteLength(name) <= NAME_BYTES_MAX) return;
   throw new InvalidError(`${what} is invalid; give a string of 1 to 255 bytes`);
 }
 
@@ -109,6 +154,7 @@ export class StepError extends Error {
     super(`step "${step}" has failed: ${reason}`);
   }
 }
+brand(StepError, 'StepError');
 
 /** Some children have not completed. `results` has the end of each child, in order. */
 export class ChildError extends Error {
@@ -124,17 +170,7 @@ export class ChildError extends Error {
     super(`${count}; ${item}`);
   }
 }
-
-/**
- * A call throws this when its run is cancelled. Later calls of the workflow's own function work, so
- * they can compensate. In a branch or behind a limiter, a step needs the option `compensates`.
- */
-export class RunCancelled extends Error {
-  override name = 'RunCancelled';
-  constructor() {
-    super('the run was cancelled');
-  }
-}
+brand(ChildError, 'ChildError');
 
 /** `result` throws this for a run that has ended without completing. */
 export class RunFailed extends ChronosError {

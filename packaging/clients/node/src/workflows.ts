@@ -1,5 +1,4 @@
 import { Batcher } from './batcher.js';
-import type { QueueSettings, WorkOptions } from './client.js';
 import { Endings } from './endings.js';
 import {
   type ChronosError,
@@ -9,6 +8,7 @@ import {
   checkNames,
 } from './errors.js';
 import { type HandleOptions, Handling } from './handling.js';
+import type { EndState } from './history.js';
 import type { Attempt, Job } from './job.js';
 import { insert } from './outbox.js';
 import {
@@ -21,19 +21,13 @@ import {
   fieldsOf,
   jsonOf,
 } from './record.js';
+import type { QueueSettings } from './settings.js';
 import type { Transport } from './transport.js';
-import { type ReceivedRun, Turn } from './turn.js';
+import { play } from './turn.js';
 import { describeKept } from './value.js';
 import { now } from './waiting.js';
-import { type Worker, type WorkerOptions, drain, work } from './worker.js';
-import {
-  type EndState,
-  RunFailed,
-  type Workflow,
-  checkName,
-  failureOf,
-  nameOf,
-} from './workflow.js';
+import { type WorkOptions, type Worker, type WorkerOptions, drain, work } from './worker.js';
+import { RunFailed, type Workflow, checkName, failureOf, nameOf } from './workflow.js';
 
 const { hash, randomUUID } = process.getBuiltinModule('node:crypto');
 const { URLSearchParams } = process.getBuiltinModule('node:url');
@@ -54,7 +48,7 @@ const SETTINGS = [
   'replicas',
 ] as const;
 
-/** The retry settings are also the defaults of steps. `timeout` limits a turn. */
+/** The retries and `timeout` are the defaults of steps, and also apply to the code between them. */
 export interface WorkflowSettings extends Pick<QueueSettings, (typeof SETTINGS)[number]> {
   /** How long an ended run keeps its result and its ID. The default is 7 days. */
   retention?: Duration | undefined;
@@ -92,12 +86,20 @@ export interface RunStatus {
   failure?: string;
   /** The reason given to `cancel`, which may be empty. */
   cancellation?: string;
+  /** The number of restarts so far. */
+  round: number;
+  stalledChildren: number;
 }
 
 const POLL_MS = 20_000;
 const FAILED_STATES = ['failed', 'cancelled', 'terminated'];
 
-type RunResponse = Omit<RunStatus, 'due' | 'failure'> & { due_ms?: number; reason?: string };
+type RunResponse = Omit<RunStatus, 'due' | 'failure' | 'round' | 'stalledChildren'> & {
+  due_ms?: number;
+  reason?: string;
+  round?: number;
+  stalled_children?: number;
+};
 
 function statusOf(run: RunResponse): RunStatus {
   const { id, state, workflow, version, parent, progress, cancellation } = run;
@@ -106,7 +108,9 @@ function statusOf(run: RunResponse): RunStatus {
   const rounding = describeKept(`run "${id}": status`, { result, progress });
   if (rounding) throw new InvalidError(rounding);
   const failure = FAILED_STATES.includes(state) ? failureOf(state, run.result) : run.reason;
-  return { id, state, workflow, version, parent, due, progress, result, failure, cancellation };
+  const { round = 0, stalled_children: stalledChildren = 0 } = run;
+  const known = { id, state, workflow, version, parent, progress, cancellation };
+  return { ...known, due, result, failure, round, stalledChildren };
 }
 
 /** The requests of a queue, which all its `Workflows` share so that they keep their order. */
@@ -190,7 +194,7 @@ export class Workflows {
     return result === 'duplicate' && options.idempotencyKey === undefined ? 'done' : result;
   }
 
-  /** Makes the run's next call throw RunCancelled. A running step finishes. */
+  /** Stops the run at its next call, and runs its undos. A running step finishes. */
   async cancel(id: string, reason = '', options: TransactionOptions = {}): Promise<RunOutcome> {
     checkNames(options, ['tx'], InvalidError);
     if (typeof reason !== 'string') {
@@ -205,7 +209,7 @@ export class Workflows {
     return this.#send(id, { op: 'retry' });
   }
 
-  /** Ends a run without a worker, and so without compensation. */
+  /** Ends a run without a worker, and so without its undos. */
   terminate(id: string, reason?: string): Promise<RunOutcome> {
     return this.#send(id, { op: 'terminate', reason });
   }
@@ -279,8 +283,8 @@ export class Workflows {
 
   /** Lets `Client.work` and `Client.drain` run these workflows beside other queues. */
   handle(options: HandleOptions = {}): Handling {
-    const play = (job: Job) => this.#play(job as Attempt);
-    return new Handling(this.#transport, this.name, this.name, play, options, true);
+    const handler = (job: Job) => this.#play(job as Attempt);
+    return new Handling(this.#transport, this.name, this.name, handler, options, true);
   }
 
   /** Is `Client.work` with only this queue. The hook wraps each turn. */
@@ -301,17 +305,6 @@ export class Workflows {
 
   async #play(job: Attempt): Promise<void> {
     if (job.isSettled) return; // The hook has called `run` again.
-    const workflow = this.#workflowOf(job.received.run!);
-    await new Turn(job, workflow, this.#commits, (text) => this.#transport.log(text)).play();
-  }
-
-  /** Returns one that fails, if this worker cannot take the run. */
-  #workflowOf({ workflow: name, version = 0 }: ReceivedRun): Workflow {
-    const found = this.#workflows.get(name);
-    if (found && found.version >= version) return found;
-    const text = found
-      ? `the run needs version ${version} of ${name}, but this worker has version ${found.version}; deploy the newer code`
-      : `this worker has no workflow ${name}; add it to the queue's list`;
-    return { name, version, fn: () => Promise.reject(new InvalidError(text)) };
+    await play(job, this.#workflows, this.#commits, (text) => this.#transport.log(text));
   }
 }

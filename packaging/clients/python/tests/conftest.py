@@ -4,6 +4,7 @@ import itertools
 from collections.abc import Iterator
 
 import pytest
+from flowing import Stage
 from support import WAIT, Proxy
 
 from chronosdb import Queue
@@ -44,3 +45,15 @@ def proxy(server: Server) -> Iterator[Proxy]:
     with Proxy(server.url) as running:
         yield running
         running.shutdown()
+
+
+@pytest.fixture(scope="session")
+def server_of_workflows() -> Iterator[Server]:
+    """Is apart from `server`, because the tests move its clock."""
+    with Server() as running:
+        yield running
+
+
+@pytest.fixture
+def stage(server_of_workflows: Server) -> Stage:
+    return Stage(server_of_workflows)

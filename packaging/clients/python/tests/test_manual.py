@@ -21,9 +21,9 @@ from chronosdb.testing import Server
 ROOT = Path(__file__).parents[4]
 TESTS = [
     Path(__file__),
-    Path(__file__).with_name("test_workflows.py"),
+    Path(__file__).with_name("test_workflows_page.py"),
     ROOT / "packaging/clients/node/test/manual.test.mts",
-    ROOT / "packaging/clients/node/test/workflow.test.mts",
+    ROOT / "packaging/clients/node/test/workflows-page.test.mts",
 ]
 SHOWN = re.compile(r"^ *```(?:python|ts|js)\n(.+?)^ *```", re.DOTALL | re.MULTILINE)
 TESTED = re.compile(r"(?:#|//) page (\S+)\n(.+?)^ *(?:#|//) end\n", re.DOTALL | re.MULTILINE)

@@ -1,6 +1,8 @@
 """Add, schedule and run the jobs and workflows of ChronosDB's queues."""
 
-from ._async import AsyncClient, AsyncQueue, AsyncWorker
+from ._async import AsyncClient, AsyncQueue, AsyncWorker, AsyncWorkflows
+from ._attempts import StepOptions
+from ._calls import Signal
 from ._errors import (
     AuthError,
     ChildError,
@@ -8,7 +10,6 @@ from ._errors import (
     ConfigError,
     InvalidError,
     NotFoundError,
-    RunCancelled,
     RunFailed,
     StepError,
     StuckError,
@@ -19,17 +20,14 @@ from ._job import Defer, FinalError, Job, JobStopped, RetryError
 from ._records import Added, BatchError, Duration, JobOptions, JobStatus, NewJob, QueueSettings
 from ._runs import (
     AddedRun,
-    AsyncWorkflows,
     RunOutcome,
     RunStatus,
     WorkerOptions,
-    Workflows,
     WorkflowSettings,
 )
 from ._settings import ClientOptions
-from ._sync import Client, Queue, Worker
-from ._turn import Signal, StepOptions
-from ._workflow import AsyncRun, Run, Workflow, workflow
+from ._sync import Client, Queue, Worker, Workflows
+from ._workflow import AsyncRun, Restart, Run, Workflow, workflow
 
 __all__ = [
     "Added",
@@ -59,9 +57,9 @@ __all__ = [
     "NotFoundError",
     "Queue",
     "QueueSettings",
+    "Restart",
     "RetryError",
     "Run",
-    "RunCancelled",
     "RunFailed",
     "RunOutcome",
     "RunStatus",

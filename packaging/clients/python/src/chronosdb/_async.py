@@ -4,16 +4,29 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Iterable, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
-from typing import Self, Unpack
+from typing import Any, Self, Unpack
 
 from . import _outbox
 from ._base import BaseClient, BaseQueue, Batch, State, only, record_of
+from ._errors import ChronosError
 from ._handlers import Around, Handle, Handler
 from ._outbox import AsyncTransaction
-from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
-from ._runs import AsyncWorkflows
+from ._records import Added, Duration, JobOptions, JobStatus, NewJob, QueueSettings, Record
+from ._runs import (
+    RUNS,
+    AddedRun,
+    BaseWorkflows,
+    Request,
+    RunOutcome,
+    RunStatus,
+    WorkerOptions,
+    WorkflowSettings,
+    deadline_of,
+    signal_request,
+    start_request,
+)
 from ._sender import RECORDS, Result
 from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
@@ -147,6 +160,83 @@ class AsyncQueue(BaseQueue):
             return await self._client._state().sender(self.name, RECORDS).send_async(records)
         await _outbox.insert_async(tx, self.name, records)
         return [Added(None, False)] * len(records)
+
+
+class AsyncWorkflows(BaseWorkflows):
+    """The methods are those of `Workflows`."""
+
+    _client: AsyncClient
+
+    async def declare(self, **settings: Unpack[WorkflowSettings]) -> None:
+        await self._client._call(partial(self._declare, settings))
+
+    async def add(
+        self,
+        workflow: Workflow | str,
+        data: object = None,
+        *,
+        id: str | None = None,
+        delay: Duration | None = None,
+        at: datetime | None = None,
+        tx: AsyncTransaction | None = None,
+    ) -> AddedRun:
+        request = start_request(workflow, data, id, delay, at)
+        return AddedRun(request.id, await self._send(request, tx) == "duplicate")
+
+    async def signal(
+        self,
+        id: str,
+        name: str,
+        data: object = None,
+        *,
+        idempotency_key: str | None = None,
+        tx: AsyncTransaction | None = None,
+    ) -> RunOutcome:
+        return await self._send(signal_request(id, name, data, idempotency_key), tx)
+
+    async def cancel(
+        self, id: str, reason: str = "", *, tx: AsyncTransaction | None = None
+    ) -> RunOutcome:
+        return await self._send(Request("cancel", id, reason), tx)
+
+    async def retry(self, id: str) -> RunOutcome:
+        return await self._send(Request("retry", id, ""))
+
+    async def terminate(self, id: str, reason: str = "") -> RunOutcome:
+        return await self._send(Request("terminate", id, reason))
+
+    async def _send(self, request: Request, tx: AsyncTransaction | None = None) -> RunOutcome:
+        if tx is not None:
+            await _outbox.insert_async(tx, self.name, [request.row(self.name)])
+            return "done"
+        [result] = (
+            await self._client._state().sender(self.name, RUNS).send_async([request.record()])
+        )
+        if isinstance(result, ChronosError):
+            raise result
+        return result
+
+    async def get(self, id: str) -> RunStatus | None:
+        return await self._client._call(partial(self._get, id))
+
+    async def result(self, id: str, *, timeout: Duration | None = None) -> Any:  # noqa: ASYNC109
+        poll = partial(self._poll_result, id, deadline_of(timeout))
+        threads = self._client._state().http.threads  # Waiters must not hold up the other calls.
+        while not (found := await asyncio.wrap_future(threads.submit(poll))):
+            pass
+        return found[0]
+
+    def start(self, **options: Unpack[WorkerOptions]) -> AsyncWorker:
+        handle, rest = self._worker(options)
+        return self._client.start(handle, **rest)
+
+    async def work(self, **options: Unpack[WorkerOptions]) -> None:
+        handle, rest = self._worker(options)
+        await self._client.work(handle, **rest)
+
+    async def drain(self, **options: Unpack[WorkerOptions]) -> int:
+        handle, rest = self._worker(options)
+        return await self._client.drain(handle, **rest)
 
 
 class AsyncWorker:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 from urllib.parse import quote
 
+from ._errors import InvalidError
 from ._http import Http
 from ._job import Job
 from ._records import Json
@@ -69,4 +70,7 @@ class Committer:
             )
             return list(zip(batch, sent["results"], strict=True))
         except Exception as error:
+            if isinstance(error, InvalidError) and (half := len(batch) // 2):
+                # One commit that the server cannot read fails its whole request. Halving finds it.
+                return self._request(batch[:half]) + self._request(batch[half:])
             return [(entry, error) for entry in batch]

@@ -47,7 +47,7 @@ class StepError(Exception):
         self.name, self.error = name, error
 
     def __str__(self) -> str:
-        return f"step {self.name!r} has failed: {self.error}"
+        return f'step "{self.name}" has failed: {self.error}'
 
 
 class RunFailed(Exception):
@@ -75,7 +75,3 @@ class ChildError(Exception):
         ]
         count = f"{len(failed)} of {len(self.results)} children of {self.name!r}"
         return "; ".join([f"{count} have not completed", *failed[:1]])
-
-
-class RunCancelled(BaseException):
-    """The run is cancelled. It passes `except Exception`, and its handler can compensate."""

@@ -17,15 +17,16 @@ from ._errors import (
     StuckError,
     UnavailableError,
 )
-from ._handlers import Attempt, Handle, is_verdict, settlement_of, shorten
+from ._handlers import Attempt, Handle, settlement_of
 from ._http import Backoff, queue_path
-from ._job import Defer
+from ._job import Terms
 from ._locks import JOBS_MAX, Locks
 from ._records import Json
 from ._settings import log
 from ._shift import Shift
 from ._threads import PerProcess, Threads
 from ._values import encode
+from ._verdict import judge, shorten
 
 # All times are seconds.
 _IDLE_WAIT = 20
@@ -72,20 +73,29 @@ class Group:
         return min([self._locks.tend(self.running.values(), now), *limits])
 
     def _enforce_limit(self, attempt: Attempt, now: float) -> float:
-        if now < attempt.limit_at:
-            return attempt.limit_at
+        limit_at, alarm = attempt.job._limit_from + attempt.timeout, math.inf
+        if steps := attempt.job._steps:
+            alarm = steps.tend(now, _STUCK_AFTER, attempt.stack)
+            if steps.stuck:
+                self._give_up(attempt, f"in {attempt.job!r}, {steps.stuck}", "run.check()")
+        if now < limit_at:
+            return min(alarm, limit_at)
         attempt.stop("timeout")
         if not attempt.has_begun:
             self._finish(attempt)
-        elif now < attempt.limit_at + _STUCK_AFTER:
-            return attempt.limit_at + _STUCK_AFTER
-        elif not attempt.is_stuck and not self._shift.has_ended:
-            attempt.is_stuck = True
+        elif now < limit_at + _STUCK_AFTER:
+            return limit_at + _STUCK_AFTER
+        else:
             what = f"the handler of {attempt.job!r} ignores its time limit of {attempt.timeout:g} s"
-            advice = "give its calls timeouts, and call job.check() between them"
+            self._give_up(attempt, what, "job.check()")
+        return math.inf
+
+    def _give_up(self, attempt: Attempt, what: str, check: str) -> None:
+        if not attempt.is_stuck and not self._shift.has_ended:
+            attempt.is_stuck = True
+            advice = f"give its calls timeouts, and call {check} between them"
             self._shift.stop(StuckError(f"{what}; {advice}"))
             log.error("%s, so the worker shuts down; it is here:\n%s", what, attempt.stack())
-        return math.inf
 
     def fail_stuck_jobs(self) -> None:
         """Comes last in a shutdown, so that the process can end before their retries."""
@@ -93,8 +103,7 @@ class Group:
             if attempt.is_stuck and attempt.is_locked:
                 attempt.is_locked = False
                 self._taken += 1  # The handler never frees its slot, but the report does.
-                reason = f"{_limit_reason(attempt)}, and is stuck here:\n{attempt.stack()}"
-                self._settle(attempt, "fail", {"reason": shorten(reason)})
+                self._report_in_slot(partial(self._report_stuck, attempt, attempt.stack()))
 
     def hang_up(self, how: int) -> None:
         self.line.hang_up(how)
@@ -208,9 +217,11 @@ class Group:
             return []
         handles, fallback = self._handles, self._handles.get(None)
         batch = [Attempt(job, handles.get(job["topic"], fallback)) for job in response["jobs"]]
-        for attempt in batch if self._has_runs else ():
-            attempt.job._step_rules = response["retry"]
-            attempt.job._is_worker_stopping = lambda: self._shift.is_stopping
+        if self._has_runs:
+            rules = response["retry"] | {"timeout_ms": response.get("timeout_ms", math.inf)}
+            terms = Terms(rules, lambda: self._shift.is_stopping, self._wake_by)
+            for attempt in batch:
+                attempt.job._terms = terms
         lock = self._locks.duration = response["lock_ms"] / 1000
         arrived, timeout = time.monotonic(), response.get("timeout_ms", math.inf) / 1000
         is_late = arrived - sent > lock / 3
@@ -219,7 +230,7 @@ class Group:
             batch = [attempt for attempt in batch if self._accept(attempt)]
             self._locks.hold(batch, arrived if is_late else sent)
             for attempt in batch:
-                attempt.timeout, attempt.limit_at = timeout, arrived + timeout
+                attempt.timeout, attempt.job._limit_from = timeout, arrived
             self._shift.wake_by(arrived + timeout)
         if is_late:
             # The locks began at some time during the poll. If this process was frozen since,
@@ -284,6 +295,10 @@ class Group:
             self._tasks[task] = attempt
             task.add_done_callback(self._note_end)
 
+    def _wake_by(self, time: float) -> None:
+        with self._shift.lock:
+            self._shift.wake_by(time)
+
     def _note_end(self, task: asyncio.Task[None]) -> None:
         """The tasks that end in one turn of the loop free their slots together, for one poll."""
         attempt = self._tasks.pop(task)
@@ -307,6 +322,8 @@ class Group:
             return  # It was returned before it could begin.
         del self.running[attempt.position]
         attempt.job._parent = None
+        if self._shift.drains and attempt.job._unexpected:
+            self._shift.stop(attempt.job._unexpected)
         if attempt.is_suspect:
             _suspects_turn.get().release()
         was_locked, attempt.is_locked = attempt.is_locked, False
@@ -371,17 +388,25 @@ class Group:
                 self._shift.stop(error)
 
     def _report_error(self, attempt: Attempt, error: BaseException) -> None:
-        if not isinstance(error, Defer):
-            log.warning("%r has failed", attempt.job, exc_info=error)
         route, fields = settlement_of(error)
+        if route == "fail":
+            log.warning("%r has failed", attempt.job, exc_info=error)
         try:
             self._report([attempt], route, fields)
         except InvalidError as refusal:  # Without its delay, the job would run again too early.
             log.warning("%r has failed for good: %s", attempt.job, refusal)
             reason = f"{refusal}\n{fields.get('reason', '')}"
             self._report([attempt], "fail", {"reason": reason, "final": True})
-        if self._shift.drains and not is_verdict(error):
+        if self._shift.drains and not judge(error).is_expected:
             self._shift.stop(error)
+
+    def _report_stuck(self, attempt: Attempt, stack: str) -> None:
+        if (steps := attempt.job._steps) and steps.stuck:
+            steps.flush()  # The step's attempt counts, so the job's need not.
+            self._report([attempt], "defer", {})
+        else:
+            reason = f"{_limit_reason(attempt)}, and is stuck here:\n{stack}"
+            self._report([attempt], "fail", {"reason": shorten(reason)})
 
     def _report_timeout(self, attempt: Attempt) -> None:
         reason = _limit_reason(attempt)

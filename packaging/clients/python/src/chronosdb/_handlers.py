@@ -15,14 +15,13 @@ from typing import Any
 
 from . import _chain
 from ._errors import InvalidError
-from ._job import Defer, FinalError, Job, RetryError, StopReason
+from ._job import Job, StopReason
 from ._records import Json
 from ._threads import spare_loop
+from ._verdict import judge, reason_of
 
 type Handler = Callable[[Job], object]
 type Around = Callable[[Job], AbstractContextManager[Any] | AbstractAsyncContextManager[Any]]
-
-_REASON_BYTES_MAX = 2048  # what the server keeps
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +56,7 @@ class Attempt:
         self.is_locked = True  # The worker still holds the lock, and renews it.
         self.expiry = self.renew_at = math.inf
         self.is_suspect: bool = fields.get("suspect", False)  # It may have crashed a worker.
-        self.timeout = self.limit_at = math.inf
+        self.timeout = math.inf
         self.has_begun = self.is_stuck = False
         self._thread = 0
         self.error: BaseException | None = None
@@ -184,39 +183,14 @@ def has_yield(function: object) -> bool:
     return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
 
 
-def is_verdict(error: BaseException) -> bool:
-    """Reports whether a handler has raised the error on purpose."""
-    return isinstance(error, Defer | FinalError | RetryError) and not isinstance(
-        error, InvalidError
-    )
-
-
 def settlement_of(error: BaseException) -> tuple[str, Json]:
     """Returns the route and the fields that report a handler's exception."""
-    if isinstance(error, Defer):
-        return "defer", {"in": error.delay}
-    fields: Json = {"reason": _reason_of(error)}
-    if isinstance(error, FinalError):
+    kind, delay, _ = judge(error)
+    if kind == "defer":
+        return "defer", {"in": delay}
+    fields: Json = {"reason": reason_of(error)}
+    if kind == "final":
         fields["final"] = True
-    elif isinstance(error, RetryError):
-        fields["retry_in"] = error.delay
+    elif delay is not None:
+        fields["retry_in"] = delay
     return "fail", fields
-
-
-def _reason_of(error: BaseException) -> str:
-    """Returns the exception and then its traceback."""
-    frames = error.__traceback__ and error.__traceback__.tb_next  # The first is this module's.
-    # A SyntaxError begins with indented lines that show its place.
-    lines = traceback.format_exception_only(error)
-    summary = next((line for line in lines if not line.startswith(" ")), lines[0]).strip()
-    whole = "".join(traceback.format_exception(type(error), error, frames)).strip()
-    return shorten(f"{summary}\n{whole}")
-
-
-def shorten(reason: str) -> str:
-    """Leaves out the middle of a long reason."""
-    text = reason.encode(errors="backslashreplace")
-    if len(text) > _REASON_BYTES_MAX:
-        gap, head = b"\n...\n", _REASON_BYTES_MAX // 4
-        text = text[:head] + gap + text[head + len(gap) - _REASON_BYTES_MAX :]
-    return text.decode(errors="ignore")

@@ -4,7 +4,7 @@ import threading
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple, Protocol
 
 from ._errors import InvalidError
 from ._records import Duration, Json, decode_field, duration_text, seconds_of, time_of
@@ -15,6 +15,8 @@ type StopReason = Literal["lost", "cancelled", "timeout", "shutdown"]
 
 class FinalError(Exception):
     """Fails the job for good, so that it goes to the dead letters at once."""
+
+    _chronosdb_verdict = "final"
 
 
 class _InvalidDelayError(InvalidError, FinalError):
@@ -33,6 +35,8 @@ def _delay_text(delay: Duration) -> str:
 class RetryError(Exception):
     """Fails the attempt. The next one waits for `delay`, instead of the backoff."""
 
+    _chronosdb_verdict = "retry"
+
     def __init__(self, reason: str, delay: Duration) -> None:
         super().__init__(reason)
         self.delay = _delay_text(delay)
@@ -44,6 +48,8 @@ class RetryError(Exception):
 class Defer(Exception):
     """Puts the job off, and uses no attempt."""
 
+    _chronosdb_verdict = "defer"
+
     def __init__(self, delay: Duration) -> None:
         self.delay = _delay_text(delay)
         super().__init__(self.delay)
@@ -51,6 +57,24 @@ class Defer(Exception):
 
 class JobStopped(BaseException):
     """Ends a handler whose job must stop. Like `CancelledError`, it passes `except Exception`."""
+
+
+class Terms(NamedTuple):
+    """What a worker tells the turn of a run."""
+
+    rules: Json  # the defaults of steps
+    is_worker_stopping: Callable[[], bool]
+    wake_by: Callable[[float], None]  # has the supervisor call `tend` by that time
+
+
+class Stepping(Protocol):
+    """What a worker needs of the steps that a turn runs."""
+
+    stuck: str  # describes a step that ignores its time limit, and whose attempt is counted
+
+    def tend(self, now: float, patience: float, stack: Callable[[], str]) -> float: ...
+
+    def flush(self) -> None: ...
 
 
 class Job:
@@ -65,9 +89,11 @@ class Job:
         self._fields = fields
         self._sleepers: list[threading.Event] = []
         self._parent: str | None = fields.get("parent")  # until the attempt ends
-        # Only the job of a workflow's run uses these three.
-        self._step_rules: Json = {}
-        self._is_worker_stopping: Callable[[], bool] = bool
+        self._limit_from = 0.0  # when the time limit has begun, which a commit moves
+        # Only the job of a workflow's run uses these four.
+        self._terms: Terms | None = None
+        self._steps: Stepping | None = None
+        self._unexpected: BaseException | None = None  # the first such exception of a step
         self._is_settled = False  # by the commit that ends the turn
         self.topic: str = fields["topic"]
         self.partition: int = fields["partition"]

@@ -1,6 +1,5 @@
-"""A workflow queue, for the blocking client and for asyncio."""
+"""What the workflow queues of the blocking client and of the one for asyncio share."""
 
-import asyncio
 import hashlib
 import math
 import secrets
@@ -8,27 +7,23 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypedDict, Unpack
+from typing import Any, Literal, TypedDict
 from urllib.parse import urlencode
 
-from . import _outbox, _records
+from . import _records
+from ._attempts import StepOptions
 from ._base import BaseClient, check_queue_name, record_of
+from ._calls import run_failure
 from ._errors import ChronosError, InvalidError, NotFoundError
 from ._handlers import Around, Handle
 from ._http import ATTEMPT_TIMEOUT, UNKNOWN_RUN, queue_path
 from ._job import Job
-from ._outbox import AsyncTransaction, Transaction
 from ._records import Duration, Json, NewJob, Record, require_name, require_text
 from ._sender import Route
-from ._turn import StepOptions, Turn, checked_name, limited, run_failure
-from ._values import encode, value_text
+from ._turn import play
+from ._values import checked_name, encode, limited, value_text
 from ._worker import GRACE
-from ._workflow import Workflow, name_of, play, play_async, workflow_for
-
-if TYPE_CHECKING:
-    from ._async import AsyncClient, AsyncWorker
-    from ._sync import Client, Worker
+from ._workflow import Workflow, name_of
 
 type RunOutcome = Literal["done", "duplicate", "ended"]
 """What a request has done. Only "done" has changed the run."""
@@ -37,13 +32,11 @@ _ENDS = ("completed", "failed", "cancelled", "terminated")
 
 
 class WorkflowSettings(StepOptions, total=False):
-    """The settings of `declare`. The retries apply to a turn, and are the defaults of steps."""
+    """The settings of `declare`. Those of steps also apply to the code between them."""
 
     retention: Duration
     """How long an ended run keeps its result and its ID. The default is 7 days."""
     lock: Duration
-    timeout: Duration
-    """Limits a turn, with all its steps."""
     rate: str
     no_burst: bool
     no_worker_warning: bool
@@ -86,10 +79,13 @@ class RunStatus:
     """Why the run has stalled, has failed or was terminated, or why a step is being retried."""
     cancellation: str | None
     """The reason given to `cancel`, which may be empty."""
+    round: int = 0
+    """The number of restarts so far."""
+    stalled_children: int = 0
 
 
 @dataclass(slots=True)
-class _Request:
+class Request:
     """A change of one run."""
 
     op: str
@@ -144,7 +140,7 @@ def _outcome_of(result: Json, record: Record) -> RunOutcome | ChronosError:
     return "done" if outcome == "duplicate" and not record.has_own_key else outcome
 
 
-_RUNS = Route("runs", lambda some: b'{"requests":[%s]}' % b",".join(some), "results", _outcome_of)
+RUNS = Route("runs", lambda some: b'{"requests":[%s]}' % b",".join(some), "results", _outcome_of)
 
 
 class BaseWorkflows:
@@ -166,9 +162,8 @@ class BaseWorkflows:
         return Handle(self._client, self.name, self.name, handler, concurrency, has_runs=True)
 
     def _play(self, job: Job, *, is_async: bool = False) -> Any:
-        found = workflow_for(job, self._workflows, is_async)
-        turn = Turn(job, found.version, self._client._states.get().committer(self.name))
-        return play_async(found, turn) if found.is_async else play(found, turn)
+        committer = self._client._states.get().committer(self.name)
+        return play(job, self._workflows, committer, is_async=is_async)
 
     async def _play_async(self, job: Job) -> None:
         await self._play(job, is_async=True)
@@ -209,6 +204,8 @@ class BaseWorkflows:
             result=run.get("result") if state == "completed" else None,
             failure=failure or None,
             cancellation=run.get("cancellation"),
+            round=run.get("round", 0),
+            stalled_children=run.get("stalled_children", 0),
         )
 
     def _poll_result(self, id: str, deadline: float) -> list[Any]:
@@ -231,190 +228,24 @@ class BaseWorkflows:
         return []
 
 
-class Workflows(BaseWorkflows):
-    """A workflow queue. Only a worker needs the functions of its workflows.
-
-    With `tx`, a call only inserts into the outbox, and takes effect if the caller commits.
-    """
-
-    _client: Client
-
-    def declare(self, **settings: Unpack[WorkflowSettings]) -> None:
-        """Creates the queue, or changes the given settings. A setting that is left out stays."""
-        self._declare(settings)
-
-    def add(
-        self,
-        workflow: Workflow | str,
-        data: object = None,
-        *,
-        id: str | None = None,
-        delay: Duration | None = None,
-        at: datetime | None = None,
-        tx: Transaction | None = None,
-    ) -> AddedRun:
-        """Starts a run, unless the queue knows its ID. By default, it gets a random one."""
-        request = _start(workflow, data, id, delay, at)
-        return AddedRun(request.id, self._send(request, tx) == "duplicate")
-
-    def signal(
-        self,
-        id: str,
-        name: str,
-        data: object = None,
-        *,
-        idempotency_key: str | None = None,
-        tx: Transaction | None = None,
-    ) -> RunOutcome:
-        """Stores a signal for the run's `wait`, even before the run has started.
-
-        It returns "ended" if the run has ended, and so does not get the signal.
-        """
-        return self._send(_signal(id, name, data, idempotency_key), tx)
-
-    def cancel(self, id: str, reason: str = "", *, tx: Transaction | None = None) -> RunOutcome:
-        """Raises `RunCancelled` in the run, which may then compensate with further steps."""
-        return self._send(_Request("cancel", id, reason), tx)
-
-    def retry(self, id: str) -> RunOutcome:
-        """Resumes a stalled run."""
-        return self._send(_Request("retry", id, ""))
-
-    def terminate(self, id: str, reason: str = "") -> RunOutcome:
-        """Ends a run without a worker, and so without compensation."""
-        return self._send(_Request("terminate", id, reason))
-
-    def _send(self, request: _Request, tx: Transaction | None = None) -> RunOutcome:
-        if tx is not None:
-            _outbox.insert(tx, self.name, [request.row(self.name)])
-            return "done"
-        [result] = self._client._state().sender(self.name, _RUNS).send([request.record()])
-        if isinstance(result, ChronosError):
-            raise result
-        return result
-
-    def get(self, id: str) -> RunStatus | None:
-        """Returns `None` for a run that was never added, or whose retention is over."""
-        return self._get(id)
-
-    def result(self, id: str, *, timeout: Duration | None = None) -> Any:
-        """Waits for the run's end. It may raise `RunFailed`, `TimeoutError` or `NotFoundError`."""
-        deadline = _deadline(timeout)
-        while not (found := self._poll_result(id, deadline)):
-            pass
-        return found[0]
-
-    def start(self, **options: Unpack[WorkerOptions]) -> Worker:
-        """Is `Client.start` for this queue."""
-        handle, rest = self._worker(options)
-        return self._client.start(handle, **rest)
-
-    def work(self, **options: Unpack[WorkerOptions]) -> None:
-        """Is `Client.work` for this queue."""
-        handle, rest = self._worker(options)
-        self._client.work(handle, **rest)
-
-    def drain(self, **options: Unpack[WorkerOptions]) -> int:
-        """Is `Client.drain` for this queue, and counts the turns."""
-        handle, rest = self._worker(options)
-        return self._client.drain(handle, **rest)
-
-
-class AsyncWorkflows(BaseWorkflows):
-    """The methods are those of `Workflows`."""
-
-    _client: AsyncClient
-
-    async def declare(self, **settings: Unpack[WorkflowSettings]) -> None:
-        await self._client._call(partial(self._declare, settings))
-
-    async def add(
-        self,
-        workflow: Workflow | str,
-        data: object = None,
-        *,
-        id: str | None = None,
-        delay: Duration | None = None,
-        at: datetime | None = None,
-        tx: AsyncTransaction | None = None,
-    ) -> AddedRun:
-        request = _start(workflow, data, id, delay, at)
-        return AddedRun(request.id, await self._send(request, tx) == "duplicate")
-
-    async def signal(
-        self,
-        id: str,
-        name: str,
-        data: object = None,
-        *,
-        idempotency_key: str | None = None,
-        tx: AsyncTransaction | None = None,
-    ) -> RunOutcome:
-        return await self._send(_signal(id, name, data, idempotency_key), tx)
-
-    async def cancel(
-        self, id: str, reason: str = "", *, tx: AsyncTransaction | None = None
-    ) -> RunOutcome:
-        return await self._send(_Request("cancel", id, reason), tx)
-
-    async def retry(self, id: str) -> RunOutcome:
-        return await self._send(_Request("retry", id, ""))
-
-    async def terminate(self, id: str, reason: str = "") -> RunOutcome:
-        return await self._send(_Request("terminate", id, reason))
-
-    async def _send(self, request: _Request, tx: AsyncTransaction | None = None) -> RunOutcome:
-        if tx is not None:
-            await _outbox.insert_async(tx, self.name, [request.row(self.name)])
-            return "done"
-        [result] = (
-            await self._client._state().sender(self.name, _RUNS).send_async([request.record()])
-        )
-        if isinstance(result, ChronosError):
-            raise result
-        return result
-
-    async def get(self, id: str) -> RunStatus | None:
-        return await self._client._call(partial(self._get, id))
-
-    async def result(self, id: str, *, timeout: Duration | None = None) -> Any:  # noqa: ASYNC109
-        poll = partial(self._poll_result, id, _deadline(timeout))
-        threads = self._client._state().http.threads  # Waiters must not hold up the other calls.
-        while not (found := await asyncio.wrap_future(threads.submit(poll))):
-            pass
-        return found[0]
-
-    def start(self, **options: Unpack[WorkerOptions]) -> AsyncWorker:
-        handle, rest = self._worker(options)
-        return self._client.start(handle, **rest)
-
-    async def work(self, **options: Unpack[WorkerOptions]) -> None:
-        handle, rest = self._worker(options)
-        await self._client.work(handle, **rest)
-
-    async def drain(self, **options: Unpack[WorkerOptions]) -> int:
-        handle, rest = self._worker(options)
-        return await self._client.drain(handle, **rest)
-
-
-def _start(
+def start_request(
     workflow: Workflow | str,
     data: object,
     id: str | None,
     delay: Duration | None,
     at: datetime | None,
-) -> _Request:
+) -> Request:
     chosen = secrets.token_hex(16) if id is None else id
-    return _Request("start", chosen, name_of(workflow), data, id, delay, at)
+    return Request("start", chosen, name_of(workflow), data, id, delay, at)
 
 
-def _signal(id: str, name: str, data: object, key: str | None) -> _Request:
+def signal_request(id: str, name: str, data: object, key: str | None) -> Request:
     if key is not None:
         require_name("idempotency_key", key)
-    return _Request("signal", id, checked_name("a signal", name), data, key)
+    return Request("signal", id, checked_name("a signal", name), data, key)
 
 
-def _deadline(timeout: Duration | None) -> float:
+def deadline_of(timeout: Duration | None) -> float:
     if timeout is None:
         return math.inf
     return time.monotonic() + _records.milliseconds_of("timeout", timeout) / 1000

@@ -2,15 +2,28 @@
 
 from collections.abc import Iterable, Sequence
 from concurrent import futures
-from datetime import timedelta
-from typing import Self, Unpack
+from datetime import datetime, timedelta
+from typing import Any, Self, Unpack
 
 from . import _outbox
 from ._base import BaseClient, BaseQueue, Batch, only, record_of
+from ._errors import ChronosError
 from ._handlers import Around, Handle, Handler
 from ._outbox import Transaction
-from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
-from ._runs import Workflows
+from ._records import Added, Duration, JobOptions, JobStatus, NewJob, QueueSettings, Record
+from ._runs import (
+    RUNS,
+    AddedRun,
+    BaseWorkflows,
+    Request,
+    RunOutcome,
+    RunStatus,
+    WorkerOptions,
+    WorkflowSettings,
+    deadline_of,
+    signal_request,
+    start_request,
+)
 from ._sender import RECORDS, Result
 from ._signals import SIGNAL_CHECK, require_main_thread, stopping_at_signals
 from ._worker import GRACE, Supervisor
@@ -157,6 +170,95 @@ class Queue(BaseQueue):
             return self._client._state().sender(self.name, RECORDS).send(records)
         _outbox.insert(tx, self.name, records)
         return [Added(None, False)] * len(records)
+
+
+class Workflows(BaseWorkflows):
+    """A workflow queue. Only a worker needs the functions of its workflows.
+
+    With `tx`, a call only inserts into the outbox, and takes effect if the caller commits.
+    """
+
+    _client: Client
+
+    def declare(self, **settings: Unpack[WorkflowSettings]) -> None:
+        """Creates the queue, or changes the given settings. A setting that is left out stays."""
+        self._declare(settings)
+
+    def add(
+        self,
+        workflow: Workflow | str,
+        data: object = None,
+        *,
+        id: str | None = None,
+        delay: Duration | None = None,
+        at: datetime | None = None,
+        tx: Transaction | None = None,
+    ) -> AddedRun:
+        """Starts a run, unless the queue knows its ID. By default, it gets a random one."""
+        request = start_request(workflow, data, id, delay, at)
+        return AddedRun(request.id, self._send(request, tx) == "duplicate")
+
+    def signal(
+        self,
+        id: str,
+        name: str,
+        data: object = None,
+        *,
+        idempotency_key: str | None = None,
+        tx: Transaction | None = None,
+    ) -> RunOutcome:
+        """Stores a signal for the run's `wait`, even before the run has started.
+
+        It returns "ended" if the run has ended, and so does not get the signal.
+        """
+        return self._send(signal_request(id, name, data, idempotency_key), tx)
+
+    def cancel(self, id: str, reason: str = "", *, tx: Transaction | None = None) -> RunOutcome:
+        """Stops the run at its next call, and runs its undos. A running step finishes."""
+        return self._send(Request("cancel", id, reason), tx)
+
+    def retry(self, id: str) -> RunOutcome:
+        """Resumes a stalled run."""
+        return self._send(Request("retry", id, ""))
+
+    def terminate(self, id: str, reason: str = "") -> RunOutcome:
+        """Ends a run without a worker, and so without its undos."""
+        return self._send(Request("terminate", id, reason))
+
+    def _send(self, request: Request, tx: Transaction | None = None) -> RunOutcome:
+        if tx is not None:
+            _outbox.insert(tx, self.name, [request.row(self.name)])
+            return "done"
+        [result] = self._client._state().sender(self.name, RUNS).send([request.record()])
+        if isinstance(result, ChronosError):
+            raise result
+        return result
+
+    def get(self, id: str) -> RunStatus | None:
+        """Returns `None` for a run that was never added, or whose retention is over."""
+        return self._get(id)
+
+    def result(self, id: str, *, timeout: Duration | None = None) -> Any:
+        """Waits for the run's end. It may raise `RunFailed`, `TimeoutError` or `NotFoundError`."""
+        deadline = deadline_of(timeout)
+        while not (found := self._poll_result(id, deadline)):
+            pass
+        return found[0]
+
+    def start(self, **options: Unpack[WorkerOptions]) -> Worker:
+        """Is `Client.start` for this queue."""
+        handle, rest = self._worker(options)
+        return self._client.start(handle, **rest)
+
+    def work(self, **options: Unpack[WorkerOptions]) -> None:
+        """Is `Client.work` for this queue."""
+        handle, rest = self._worker(options)
+        self._client.work(handle, **rest)
+
+    def drain(self, **options: Unpack[WorkerOptions]) -> int:
+        """Is `Client.drain` for this queue, and counts the turns."""
+        handle, rest = self._worker(options)
+        return self._client.drain(handle, **rest)
 
 
 class Worker:

@@ -6,6 +6,8 @@ from typing import Any
 
 from ._errors import InvalidError
 
+NAME_BYTES_MAX = 255
+_VALUE_BYTES_MAX = 1 << 20
 _DEPTH_MAX = 500  # A handler's parser needs room on its stack.
 _INTEGER_BITS_MAX = 14_000  # By default, Python parses no integer with more than 4,300 digits.
 
@@ -35,6 +37,28 @@ def check_value(name: str, value: object) -> None:
     except RecursionError:
         why = f"it contains itself, or has more than {_DEPTH_MAX} levels"
         raise InvalidError(f"{name} is not JSON: {why}") from None
+
+
+def fit(what: str, value: object, limit: int = _VALUE_BYTES_MAX) -> Any:
+    """Returns a value of a run as a replay would get it."""
+    return decode(limited(what, value_text(what, value), limit))
+
+
+def limited(what: str, text: str, limit: int = _VALUE_BYTES_MAX) -> bytes:
+    if len(raw := text.encode()) > limit:
+        advice = "store it elsewhere, and pass its name"
+        raise InvalidError(f"{what} has {len(raw)} bytes, and the limit is {limit}; {advice}")
+    return raw
+
+
+def checked_name(what: str, name: object) -> str:
+    """Checks the name of a workflow, a run, a call or a signal."""
+    if not isinstance(name, str):
+        raise InvalidError(f"the name of {what} has the type {type(name).__name__}; give a string")
+    check_value(f"the name of {what}", name)
+    if not 0 < len(name.encode()) <= NAME_BYTES_MAX:
+        raise InvalidError(f"the name of {what} is {name!r:.40}; give 1 to {NAME_BYTES_MAX} bytes")
+    return name
 
 
 def encode(fields: object) -> bytes:

@@ -1,22 +1,27 @@
-"""A workflow, and the calls that its function makes."""
+"""What an application's workflows see."""
 
-import asyncio
+import hashlib
 import inspect
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from concurrent.futures import Future
-from contextlib import contextmanager
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Unpack, overload
 
+from . import _calls
+from ._attempts import StepOptions
+from ._calls import Signal, UndoOf
+from ._driving import Steps, drive, drive_async
 from ._errors import InvalidError
 from ._handlers import has_yield
-from ._job import Job
+from ._job import JobStopped
 from ._records import Duration
-from ._settings import log
-from ._turn import Signal, StepOptions, Steps, Turn, checked_name
+from ._round import Round
+from ._values import checked_name, fit
 
-# How long a function or a branch may wait outside calls, once its turn could end.
-_PATIENCE_SECONDS = 10
+type _Async[T] = Coroutine[Any, Any, T]
+
+_PROGRESS_BYTES_MAX = 1 << 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,206 +61,180 @@ def name_of(workflow: Workflow | str) -> str:
     return workflow.name if isinstance(workflow, Workflow) else checked_name("a workflow", workflow)
 
 
+@dataclass(frozen=True, slots=True)
+class Restart:
+    """What `run.restart` gives a workflow to return."""
+
+
 class _BaseRun:
-    def __init__(self, turn: Turn) -> None:
-        self._turn = turn
-        self.id, self.data = turn.id, turn.data
-        self.version = turn.version
-        """The version of the workflow with which the run has begun."""
+    def __init__(self, round: Round) -> None:
+        self._round = round
+        self.id: str = round.journal.run["id"]
+        self.data: Any = round.history.data
+        self.version: int = round.history.version
+        """The version of the workflow with which the run has begun, or has last restarted."""
+        self.round: int = round.history.round
+        """The number of restarts so far."""
 
     @property
     def attempt(self) -> int:
         """The attempt of the step whose function reads it, from 1."""
-        return self._turn.step_attempt()
+        if attempt := self._round.attempts.current():
+            return attempt.number
+        raise InvalidError("run.attempt is read outside a step; read it in the step's function")
+
+    def check(self) -> None:
+        """Raises `JobStopped` in a step that must stop. A thread has no other way to learn that."""
+        self._round.journal.job.check()
+        if (attempt := self._round.attempts.current()) and time.monotonic() >= attempt.limit_at:
+            raise JobStopped("timeout")
 
     def progress(self, value: object) -> None:
         """Sets what `get` shows from the next commit on, as up to 1 KiB of JSON."""
-        self._turn.progress(value)
+        if not self._round.is_over or self._round.attempts.current():
+            self._round.journal.progress = fit("progress", value, _PROGRESS_BYTES_MAX)
 
-    def _map(self, name: str, child: Workflow | str, items: Iterable[object]) -> Steps[list[Any]]:
-        return self._turn.map(name, child.name if isinstance(child, Workflow) else child, items)
+    def step_key(self, name: str) -> str:
+        """Returns an idempotency key that is the same only for this name in this run and round."""
+        journal = self._round.journal
+        parts = journal.job.topic, self.id, journal.run["started_ms"], self.round
+        texts = [str(part).encode() for part in (*parts, checked_name("a key", name))]
+        return hashlib.sha256(b"".join(b"%d:%s" % (len(t), t) for t in texts)).hexdigest()[:32]
+
+    def undo(
+        self, name: str, function: Callable[[], object], **options: Unpack[StepOptions]
+    ) -> None:
+        """Declares a step that runs only if the run is cancelled or fails."""
+        _calls.undo(self._round, name, function, options)
+
+    def keep(self) -> None:
+        """Drops the undos that are declared so far."""
+        with self._round.checking("keep", is_alone=True):
+            self._round.undos.keep()
+
+    def restart(self, data: object = None) -> Restart:
+        """Once the function returns, the run forgets its past, and begins again with `data`."""
+        with self._round.checking("restart"):
+            self._round.restart.append(fit("the data of restart", data))
+        return Restart()
+
+    def _step(
+        self, name: str, function: Callable[[], object], undo: UndoOf, options: StepOptions
+    ) -> Steps[Any]:
+        body = partial(_calls.step, self._round, function, undo, options)
+        return self._round.call("step", name, body)
+
+    def _sleep(self, name: str, duration: Duration) -> Steps[None]:
+        return self._round.call("sleep", name, partial(_calls.sleep, self._round, duration))
+
+    def _wait(
+        self, name: str, signals: str | Sequence[str], timeout: Duration | None
+    ) -> Steps[Signal | None]:
+        return self._round.call("wait", name, partial(_calls.wait, self._round, signals, timeout))
+
+    def _map(
+        self, name: str, child: Workflow | str, items: Iterable[object], undo: UndoOf
+    ) -> Steps[list[Any]]:
+        workflow = child.name if isinstance(child, Workflow) else child
+        return self._round.call(
+            "map", name, partial(_calls.join, self._round, workflow, items, undo)
+        )
+
+
+def _only(steps: Steps[list[Any]]) -> Steps[Any]:
+    return (yield from steps)[0]
 
 
 class Run(_BaseRun):
     """One execution of a workflow. Each call of one kind needs a name of its own."""
 
-    def step[T](self, name: str, function: Callable[[], T], **options: Unpack[StepOptions]) -> T:
+    def step[T](
+        self,
+        name: str,
+        function: Callable[[], T],
+        *,
+        undo: Callable[[T | None], object] | None = None,
+        **options: Unpack[StepOptions],
+    ) -> T:
         """Calls the function until its result is stored as JSON, or raises `StepError`.
 
-        A fault can make it run twice, so use the run's ID and `name` as an idempotency key.
+        A fault can make it run twice, so give `step_key(name)` to whatever it calls. If the run is
+        cancelled or fails, `undo` gets the result, or `None` if the step has none.
         """
-        result: T = _drive(self._turn.step(name, function, options))
+        result: T = drive(self._step(name, function, undo, options))
         return result
 
     def sleep(self, name: str, duration: Duration) -> None:
         """Waits without holding a worker."""
-        _drive(self._turn.sleep(name, duration))
+        drive(self._sleep(name, duration))
 
     def wait(
         self, name: str, signals: str | Sequence[str], *, timeout: Duration | None = None
     ) -> Signal | None:
         """Returns the oldest unconsumed signal with one of the names, or `None` at the timeout."""
-        return _drive(self._turn.wait(name, signals, timeout))
+        return drive(self._wait(name, signals, timeout))
 
-    def map(self, name: str, workflow: Workflow | str, items: Iterable[object]) -> list[Any]:
-        """Runs a child for each item. Once all have ended, it returns or raises `ChildError`."""
-        return _drive(self._map(name, workflow, items))
+    def map(
+        self, name: str, workflow: Workflow | str, items: Iterable[object], *, undo: UndoOf = None
+    ) -> list[Any]:
+        """Runs a child for each item. Once all have ended, it returns or raises `ChildError`.
 
-    def call(self, name: str, workflow: Workflow | str, data: object = None) -> Any:
+        If the run is cancelled or fails, `undo` gets the result of each completed child.
+        """
+        return drive(self._map(name, workflow, items, undo))
+
+    def call(
+        self, name: str, workflow: Workflow | str, data: object = None, *, undo: UndoOf = None
+    ) -> Any:
         """Is `map` with one child."""
-        return self.map(name, workflow, [data])[0]
+        return self.map(name, workflow, [data], undo=undo)[0]
 
 
 class AsyncRun(_BaseRun):
     """What an `async def` workflow gets. The methods are those of `Run`."""
 
     @overload
-    async def step[T](
-        self, name: str, function: Callable[[], Awaitable[T]], **options: Unpack[StepOptions]
-    ) -> T: ...
-    @overload
-    async def step[T](
-        self, name: str, function: Callable[[], T], **options: Unpack[StepOptions]
-    ) -> T: ...
-    async def step(
-        self, name: str, function: Callable[[], object], **options: Unpack[StepOptions]
-    ) -> Any:
-        return await self._drive(self._turn.step(name, function, options))
-
-    async def sleep(self, name: str, duration: Duration) -> None:
-        await self._drive(self._turn.sleep(name, duration))
-
-    async def wait(
+    def step[T](
         self,
         name: str,
-        signals: str | Sequence[str],
+        function: Callable[[], Awaitable[T]],
         *,
-        timeout: Duration | None = None,  # noqa: ASYNC109 - The server keeps it.
-    ) -> Signal | None:
-        return await self._drive(self._turn.wait(name, signals, timeout))
+        undo: Callable[[T | None], object] | None = None,
+        **options: Unpack[StepOptions],
+    ) -> _Async[T]: ...
+    @overload
+    def step[T](
+        self,
+        name: str,
+        function: Callable[[], T],
+        *,
+        undo: Callable[[T | None], object] | None = None,
+        **options: Unpack[StepOptions],
+    ) -> _Async[T]: ...
+    def step(
+        self,
+        name: str,
+        function: Callable[[], object],
+        *,
+        undo: UndoOf = None,
+        **options: Unpack[StepOptions],
+    ) -> _Async[Any]:
+        return drive_async(self._step(name, function, undo, options))
 
-    async def map(self, name: str, workflow: Workflow | str, items: Iterable[object]) -> list[Any]:
-        return await self._drive(self._map(name, workflow, items))
+    def sleep(self, name: str, duration: Duration) -> _Async[None]:
+        return drive_async(self._sleep(name, duration))
 
-    async def call(self, name: str, workflow: Workflow | str, data: object = None) -> Any:
-        return (await self.map(name, workflow, [data]))[0]
+    def wait(
+        self, name: str, signals: str | Sequence[str], *, timeout: Duration | None = None
+    ) -> _Async[Signal | None]:
+        return drive_async(self._wait(name, signals, timeout))
 
-    async def _drive[T](self, steps: Steps[T]) -> T:
-        resume: Callable[[Any], Any] = steps.send
-        value: object = None
-        while True:
-            try:
-                need = resume(value)
-            except StopIteration as end:
-                result: T = end.value
-                return result
-            try:
-                if isinstance(need, Future):
-                    value = await asyncio.wrap_future(need)
-                elif need is None:
-                    value = None
-                    await asyncio.sleep(0)
-                else:
-                    value = need()
-                    while inspect.isawaitable(value):
-                        value = await value
-                    self._turn.check_job()  # The step may have swallowed its cancellation.
-                resume = steps.send
-            except BaseException as error:
-                resume, value = steps.throw, error
+    def map(
+        self, name: str, workflow: Workflow | str, items: Iterable[object], *, undo: UndoOf = None
+    ) -> _Async[list[Any]]:
+        return drive_async(self._map(name, workflow, items, undo))
 
-
-def _drive[T](steps: Steps[T]) -> T:
-    resume: Callable[[Any], Any] = steps.send
-    value: object = None
-    while True:
-        try:
-            need = resume(value)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        try:
-            value = need.result() if isinstance(need, Future) else None if need is None else need()
-            resume = steps.send
-        except BaseException as error:
-            resume, value = steps.throw, error
-
-
-def play(workflow: Workflow, turn: Turn) -> None:
-    result, error = None, None
-    turn.cancellation.note_owner()
-    try:
-        result = workflow.function(Run(turn))
-    except BaseException as raised:
-        error = raised
-    _drive(turn.finish(result, error))
-
-
-async def play_async(workflow: Workflow, turn: Turn) -> None:
-    run, result, error = AsyncRun(turn), None, None
-    turn.cancellation.note_owner()
-    try:
-        running: Any = workflow.function(run)
-        with _unwinding(turn):
-            try:
-                result = await running
-            finally:
-                await _join_branches(turn)
-    except BaseException as raised:
-        error = raised
-    await run._drive(turn.finish(result, error))
-
-
-async def _join_branches(turn: Turn) -> None:
-    """`gather` raises with its first branch, while the others may still have to compensate."""
-    cancellation = turn.cancellation
-    while cancellation.is_raised and not turn.is_spent and (tasks := cancellation.branches()):
-        calls = turn.calls_at_rest
-        _, pending = await asyncio.wait(tasks, timeout=_PATIENCE_SECONDS)
-        if pending and calls is not None and calls == turn.calls_at_rest:
-            log.warning("run %s no longer waits for its task %r", turn.id, pending.pop())
-            return
-
-
-@contextmanager
-def _unwinding(turn: Turn) -> Iterator[None]:
-    """Cancels a function that outlasts its turn, as at the `join` of a queue without its task."""
-    task, loop, cancels = asyncio.current_task(), asyncio.get_running_loop(), 0
-    assert task
-    timer: asyncio.TimerHandle
-
-    def check(was_spent: bool) -> None:
-        nonlocal timer, cancels
-        if was_spent:
-            log.warning("cancelling the function of run %s, which outlasts its turn", turn.id)
-            cancels += task.cancel()
-        timer = loop.call_later(_PATIENCE_SECONDS, check, turn.is_spent)
-
-    check(False)
-    try:
-        yield
-    finally:
-        timer.cancel()
-        for _ in range(cancels):
-            task.uncancel()
-
-
-def workflow_for(job: Job, workflows: dict[str, Workflow], is_async: bool) -> Workflow:
-    """Returns one that fails, if this worker cannot take the run."""
-    run = job._fields["run"]
-    name, version = run["workflow"], run.get("version", 0)
-    if not (found := workflows.get(name)):
-        text = f"this worker lacks the workflow {name}; pass it to workflows()"
-    elif found.version < version:
-        has = f"this worker has version {found.version}"
-        text = f"the run needs version {version} of {name}, and {has}; deploy that"
-    else:
-        return found
-
-    def refuse(_: object) -> None:
-        raise InvalidError(text)
-
-    async def refuse_async(run: object) -> None:
-        refuse(run)
-
-    return Workflow(name, version, refuse_async if is_async else refuse)
+    def call(
+        self, name: str, workflow: Workflow | str, data: object = None, *, undo: UndoOf = None
+    ) -> _Async[Any]:
+        return drive_async(_only(self._map(name, workflow, [data], undo)))

@@ -12,8 +12,7 @@ from urllib.parse import urlencode
 from ._errors import ChronosError, ConfigError, InvalidError
 from ._proxy import direct_urls
 from ._records import Duration, Json, duration_text, milliseconds_of
-from ._runs import Workflows
-from ._sync import Client
+from ._sync import Client, Workflows
 from ._values import encode
 
 _STOP_TIMEOUT = 10  # seconds
@@ -71,7 +70,7 @@ class Server:
         if not isinstance(drain, Workflows):
             raise InvalidError("drain must come from workflows() of a blocking client")
         left, reached = milliseconds_of("by", by), None
-        path = "schedules?" + urlencode({"topic": drain.name, "limit": 1})
+        path = "schedules?" + urlencode({"topic": drain.name, "order": "due", "limit": 1})
         drain.drain()
         while left:
             step, pending = left, self._request(path, None)["schedules"]
