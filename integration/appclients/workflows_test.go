@@ -9,41 +9,53 @@ import (
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 )
 
-// A dunning program in testdata gets the code of docs/queues/workflows.md in place of its line EXAMPLE. It has the
+// manualPrograms says how to run the code of docs/queues/workflows.md. The page's first block is a whole program
+// with its test. A dunning program in testdata gets a later block in place of its line EXAMPLE. It has the
 // settings of a driver, and these commands:
 //
-//	test                   tests the example on a server of its own
 //	declare
 //	add ID, signal ID
 //	drain                  prints the effects of the steps
 //	progress ID, result ID
-var dunningPrograms = []struct {
-	client         *Client
-	file, language string
-	testPrints     string
+var manualPrograms = []struct {
+	client                *Client
+	language, order, main string // main runs the test of the order
+	dunning, firstLine    string
 }{
-	{Python, "dunning.py", "python", "mail ann\nmail bob"},
-	{Node, "dunning.ts", "ts", "mail ann\nmail bob\nsuspend invoice-7"},
+	{
+		Python, "python", "test_order.py",
+		"\nwith Server() as server:\n    test_a_cancelled_order_is_refunded(server)\n",
+		"dunning.py", `@workflow("notify")`,
+	},
+	{
+		Node, "ts", "order.test.mts", "",
+		"dunning.ts", "const notify = workflow('notify', (run: Run<string>) =>",
+	},
 }
 
 func TestWorkflowsOfTheManual(t *testing.T) {
-	for _, p := range dunningPrograms {
+	const page = "queues/workflows.md"
+	for _, p := range manualPrograms {
 		t.Run(p.client.Name, func(t *testing.T) {
 			harness.Parallel(t)
 			dir := t.TempDir()
-			who := subject{client: p.client, driver: filepath.Join(dir, p.file)}
+			who := subject{client: p.client, driver: filepath.Join(dir, p.dunning)}
 			s := newStageWith(t, who, true, harness.Options{IsDev: true})
-			frame, err := os.ReadFile("testdata/" + p.file + ".txt")
-			s.must(err)
-			example := harness.Snippet(t, "queues/workflows.md", "```"+p.language)
-			s.must(os.WriteFile(who.driver, []byte(strings.Replace(string(frame), "EXAMPLE\n", example, 1)), 0o644))
 			binary, err := harness.Binary()
 			s.must(err)
 			s.must(os.Symlink(binary, filepath.Join(dir, "chronos")))
-			got, stderr, err := s.try([]string{"PATH=" + dir + ":" + os.Getenv("PATH")}, "test")
-			if err != nil || got != p.testPrints {
-				t.Fatalf("the test printed %q, want %q: %v\n%s", got, p.testPrints, err, stderr)
+			order := filepath.Join(dir, p.order)
+			s.must(os.WriteFile(order, []byte(harness.Snippet(t, page, "```"+p.language)+p.main), 0o644))
+			cmd := p.client.Command(t.Context(), t, order)
+			cmd.Env = append(cmd.Env, "PATH="+dir+":"+os.Getenv("PATH"))
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Fatalf("the test of the order has failed: %v\n%s", err, out)
 			}
+
+			frame, err := os.ReadFile("testdata/" + p.dunning + ".txt")
+			s.must(err)
+			example := p.firstLine + "\n" + harness.Snippet(t, page, p.firstLine)
+			s.must(os.WriteFile(who.driver, []byte(strings.Replace(string(frame), "EXAMPLE\n", example, 1)), 0o644))
 			dunningTeam(s)
 		})
 	}
