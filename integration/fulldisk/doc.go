@@ -1,3 +1,3 @@
 // Package fulldisk fills the disks of three real brokers under load, and applies each remedy of the
-// manual. The small disks need root.
+// manual. It also frees them of the runs of workflows. The small disks need root.
 package fulldisk
