@@ -1,15 +1,18 @@
 package runoracle
 
 import (
+	"bytes"
 	"encoding/json"
+	"reflect"
 	"time"
 )
 
 // History is all that has been seen of one queue.
 type History struct {
-	Requests []Request
-	Views    []*View
-	Commits  []Commit
+	Workflows map[string]Workflow
+	Requests  []Request
+	Views     []*View
+	Commits   []Commit
 	// Final has each run that was named in a request or a view, as it was after the faults.
 	Final     map[string]*Run
 	Restores  []Restore // in their order
@@ -25,6 +28,9 @@ type Restore struct {
 type Run struct {
 	ID           string          `json:"id"`
 	Workflow     string          `json:"workflow"`
+	Version      int             `json:"version"`
+	Round        int             `json:"round"`
+	StartedMs    int64           `json:"started_ms"`
 	State        string          `json:"state"`
 	Parent       string          `json:"parent"`
 	OpenChildren int             `json:"open_children"`
@@ -39,13 +45,15 @@ type Run struct {
 
 // Value is a stored value, or one in a commit.
 type Value struct {
-	Kind  string          `json:"kind"`
-	Call  string          `json:"call"`
-	Name  string          `json:"name"`
-	Index int             `json:"index,omitempty"`
-	AtMs  int64           `json:"at_ms,omitempty"`
-	State string          `json:"state,omitempty"`
-	Data  json.RawMessage `json:"data"`
+	Kind     string          `json:"kind"`
+	Call     string          `json:"call"`
+	Name     string          `json:"name"`
+	Index    int             `json:"index,omitempty"`
+	Key      string          `json:"key,omitempty"`
+	Sequence int             `json:"sequence,omitempty"`
+	AtMs     int64           `json:"at_ms,omitempty"`
+	State    string          `json:"state,omitempty"`
+	Data     json.RawMessage `json:"data"`
 }
 
 // Verdict is what a client knows about its request.
@@ -59,14 +67,15 @@ const (
 	Void
 )
 
-// Request is a start, signal, cancel or retry, including its repetitions. The Op fail is a worker's
-// final failure of a job.
+// Request is a start, signal, cancel, retry or terminate, including its retries. The Op fail is a
+// worker's final failure of a job.
 type Request struct {
 	Op, ID         string
 	Data           string // JSON
 	Verdict        Verdict
 	Sent, Answered time.Time
-	DelayMs        int64 // of a start
+	DelayMs        int64  // of a start
+	Result         string // Only HTTP has one.
 }
 
 // View is a response to a reader, or a job.
@@ -74,15 +83,33 @@ type View struct {
 	Run
 	Asked, Got time.Time
 	IsJob      bool
-	Offset     int64 // of a job
-	Steps      []Step
+	// Only a job has the other fields.
+	Offset int64
+	Worker int // the version of its worker's code
+	Steps  []Step
+	// IsFailed means that the worker has failed the job, although the workflow's code has no bug.
+	IsFailed, IsFinal bool
+	Failure           string // the reason for that
 }
+
+// Fate is what the function of a step has done.
+type Fate string
+
+// A step has no fate if its worker has ended first.
+const (
+	Succeeds Fate = "succeeds"
+	Fails    Fate = "fails"
+	Exhausts Fate = "fails its last attempt"
+	Refuses  Fate = "raises FinalError"
+)
 
 // Step is an attempt that a worker has begun. The failures and the backoffs have its Index.
 type Step struct {
-	Name           string
-	Index          int
-	IsCompensation bool
+	Name         string
+	Round, Index int
+	At           time.Time       // not before its beginning, and before its end
+	Argument     json.RawMessage // of an undo
+	Fate         Fate
 }
 
 // Timer is a deadline that a worker has asked for.
@@ -95,11 +122,14 @@ type Timer struct {
 
 // Commit is one attempt to commit. It may have been stored without an acknowledgement.
 type Commit struct {
-	Job                       *View
-	Values                    []Value
-	Timers                    []Timer
-	Suspends, CancelsChildren bool
-	IsAcknowledged            bool
+	Job                                 *View
+	Round                               int             // in which it was sent
+	End                                 string          // a state
+	Restart                             json.RawMessage // the data
+	Values                              []Value
+	Timers                              []Timer
+	Suspends, CancelsChildren           bool
+	IsAcknowledged, ReportsCancellation bool
 	// Revision is the one that was sent, and NewRevision is that of the acknowledgement.
 	Revision, NewRevision string
 	Sent, Answered        time.Time
@@ -131,7 +161,7 @@ func (r *Run) FindAt(kind, name string, index int) *Value {
 // Consumed returns the number of signals that waits have returned.
 func (r *Run) Consumed() (n int) {
 	for _, v := range r.All("outcome") {
-		if v.Call == "wait" && string(v.Data) != "null" {
+		if v.Call == "wait" && v.Field("signal") != nil {
 			n++
 		}
 	}
@@ -142,4 +172,56 @@ func (r *Run) Consumed() (n int) {
 func (v *Value) Int() (n int64) {
 	_ = json.Unmarshal(v.Data, &n) // Other data gives 0, which the rules reject.
 	return n
+}
+
+// Field returns a field of the value's data, or nil. The value may be nil too.
+func (v *Value) Field(name string) json.RawMessage {
+	var fields map[string]json.RawMessage
+	if v != nil {
+		_ = json.Unmarshal(v.Data, &fields) // Other data has no fields.
+	}
+	return fields[name]
+}
+
+// Past returns the data of the run's start, and of the signals that its earlier rounds have
+// consumed. It is empty if the run has not started.
+func (r *Run) Past() (all []json.RawMessage) {
+	data := r.Find("data", "")
+	switch {
+	case data == nil:
+		return nil
+	case r.Round == 0:
+		return []json.RawMessage{data.Data}
+	}
+	_ = json.Unmarshal(data.Data, &all) // The rules reject a run without the data of its start.
+	return all
+}
+
+// signals returns the data of the signals of all rounds.
+func (r *Run) signals() (all []string) {
+	for i, data := range r.Past() {
+		if i > 0 {
+			all = append(all, string(data))
+		}
+	}
+	for _, v := range r.All("signal") {
+		all = append(all, string(v.Data))
+	}
+	return all
+}
+
+// hasSucceeded reports whether a call has an outcome with which the function goes on.
+func (r *Run) hasSucceeded(name string) bool {
+	v := r.Find("outcome", name)
+	return v != nil && v.Field("error") == nil && v.Field("cancelled") == nil
+}
+
+// isSame ignores how JSON is escaped, and takes absent data for null.
+func isSame(a, b json.RawMessage) bool {
+	if bytes.Equal(a, b) {
+		return true
+	}
+	var x, y any
+	_, _ = json.Unmarshal(a, &x), json.Unmarshal(b, &y) // Only absent data is invalid.
+	return reflect.DeepEqual(x, y)
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -25,16 +26,25 @@ const (
 	FirmDeadlines Rule = "no deadline passes early, or moves"
 	WholeJoins    Rule = "a join has each child's result once"
 	FencedCommits Rule = "a commit fails after another worker has received the run"
-	Cancellations Rule = "only compensation begins after a cancellation"
+	Cancellations Rule = "only undos begin once a worker knows of a cancellation"
 	PromptWakeUps Rule = "a suspension ends at an input that its worker has not seen"
 	TrueStalls    Rule = "a run stalls only after a failure, and until a retry or a cancellation"
 	NoneStuck     Rule = "each run ends, or waits for a true cause"
+	StepsInOrder  Rule = "a step begins after its undo and all earlier outcomes are stored"
+	WholeUndos    Rule = "a cancelled or failed run has undone each begun step that it has not kept"
+	TrueUndos     Rule = "only a due undo begins, with its step's result, and the last one first"
+	FirmEnds      Rule = "a run ends for a true cause, and does not go on after its stored end"
+	Outages       Rule = "a step or an undo without further attempts stalls its run"
+	WholeRestarts Rule = "a restart forgets its round, but no waiting signal and no consumed key"
+	LastSignals   Rule = "a wait returns a signal that has come before the cancellation"
+	Deploys       Rule = "a worker that lacks a workflow or a version leaves the run alone"
 )
 
 // Violation is a broken rule.
 type Violation struct {
 	Rule       Rule
 	ID, Detail string
+	isOfOneJob bool
 }
 
 // Error names the rule and the run.
@@ -43,31 +53,36 @@ func (v Violation) Error() string { return fmt.Sprintf("%s: run %s %s", v.Rule, 
 // IsLasting reports whether the violation rests only on responses. Any other may vanish once the
 // runs are at rest, and the history is complete.
 func (v Violation) IsLasting() bool {
-	return v.Rule == StepsOnce || v.Rule == FencedCommits || v.Rule == PromptWakeUps
+	return v.isOfOneJob || v.Rule == StepsOnce || v.Rule == FencedCommits || v.Rule == PromptWakeUps
 }
 
 // story is the part of a history that concerns one run.
 type story struct {
-	final      *Run
-	requests   []Request
-	views      []*View
-	commits    []Commit
-	children   []*Run
-	hasFaults  bool
+	final    *Run
+	requests []Request
+	views    []*View
+	commits  []Commit
+	children []*Run
+	// turns ignores the restores, which cannot change what a worker has done.
+	turns      []*turn
+	history    *History
 	violations []Violation
 }
 
 // Judge returns the violations in a history, in the order of the runs' IDs.
 func Judge(h History) (all []Violation) {
-	for _, r := range h.Restores {
-		h = r.rewind(h)
-	}
 	stories := map[string]*story{}
 	of := func(id string) *story {
 		if stories[id] == nil {
-			stories[id] = &story{final: &Run{ID: id}, hasFaults: h.HasFaults}
+			stories[id] = &story{final: &Run{ID: id}, history: &h}
 		}
 		return stories[id]
+	}
+	for _, t := range turnsOf(h) {
+		of(t.job.ID).turns = append(of(t.job.ID).turns, t)
+	}
+	for _, r := range h.Restores {
+		h = r.rewind(h)
 	}
 	for id, r := range h.Final {
 		of(id).final = r
@@ -86,10 +101,14 @@ func Judge(h History) (all []Violation) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(stories)) {
 		s := stories[id]
+		for _, t := range s.turns {
+			all = append(all, t.check()...)
+		}
 		for _, check := range []func(){
-			s.checkStarts, s.checkViews, s.checkCommits, s.checkSteps, s.checkSignals, s.checkWaits,
-			s.checkDeadlines, s.checkJoin, s.checkCancellations, s.checkRest, s.checkRevisions,
+			s.checkStarts, s.checkViews, s.checkCommits, s.checkFences, s.checkSteps, s.checkSignals,
+			s.checkWaits, s.checkDeadlines, s.checkJoin, s.checkCancellations, s.checkRest,
 			s.checkWakeUps, s.checkDelay, s.checkBackoffs, s.checkStalls, s.checkCancelledChildren,
+			s.checkEnd, s.checkUndone, s.checkRounds, s.checkRestarts, s.checkKeys, s.checkStop,
 		} {
 			check()
 		}
@@ -99,7 +118,8 @@ func Judge(h History) (all []Violation) {
 }
 
 func (s *story) report(rule Rule, format string, args ...any) {
-	s.violations = append(s.violations, Violation{rule, s.final.ID, fmt.Sprintf(format, args...)})
+	detail := fmt.Sprintf(format, args...)
+	s.violations = append(s.violations, Violation{Rule: rule, ID: s.final.ID, Detail: detail})
 }
 
 func (s *story) sent(op string) []Request {
@@ -112,13 +132,14 @@ func (r *Request) precedes(t time.Time) bool {
 	return r.Verdict == Acknowledged && r.Answered.Before(t)
 }
 
-func placeOf(values []Value, data string) int {
-	return slices.IndexFunc(values, func(v Value) bool { return string(v.Data) == data })
+// mayHave reports whether a request with an operation may have taken effect.
+func (s *story) mayHave(op string) bool {
+	return slices.ContainsFunc(s.sent(op), func(r Request) bool { return r.Verdict != Void })
 }
 
-func senderOf(requests []Request, v *Value) *Request {
+func senderOf(requests []Request, data string) *Request {
 	for i, r := range requests {
-		if r.Data == string(v.Data) && r.Verdict != Void {
+		if r.Data == data && r.Verdict != Void {
 			return &requests[i]
 		}
 	}
@@ -148,22 +169,38 @@ func (s *story) checkStarts() {
 	for _, r := range starts {
 		s.checkSeen(OneRun, &r, func(run *Run) bool { return run.Find("data", "") != nil })
 	}
-	data := s.final.Find("data", "")
-	if data == nil || s.final.Parent != "" {
+	if s.final.Find("data", "") == nil || s.final.Parent != "" {
 		return
 	}
+	data := s.startData()
 	winner := senderOf(starts, data)
 	if winner == nil {
-		s.report(OneRun, "has the data %.60s of no valid start", data.Data)
+		s.report(OneRun, "has the data %.60s of no valid start", data)
 	} else if slices.ContainsFunc(starts, func(r Request) bool { return r.precedes(winner.Sent) }) {
-		s.report(OneRun, "has the data %.60s of a later start", data.Data)
+		s.report(OneRun, "has the data %.60s of a later start", data)
 	}
 }
 
+func (s *story) startData() string {
+	if past := s.final.Past(); len(past) > 0 {
+		return string(past[0])
+	}
+	return ""
+}
+
+// checkViews compares each view with the final run, or with the longest view of a forgotten round.
 func (s *story) checkViews() {
+	longest := map[int][]Value{}
 	for _, v := range s.views {
+		if len(v.Values) > len(longest[v.Round]) {
+			longest[v.Round] = v.Values
+		}
+	}
+	longest[s.final.Round] = s.final.Values
+	for _, v := range s.views {
+		whole := longest[v.Round]
 		for i, value := range v.Values {
-			if i >= len(s.final.Values) || !reflect.DeepEqual(value, s.final.Values[i]) {
+			if i >= len(whole) || !reflect.DeepEqual(value, whole[i]) {
 				s.report(OneStory, "has lost or changed its value %d, the %s %q", i, value.Kind, value.Name)
 				break
 			}
@@ -174,17 +211,47 @@ func (s *story) checkViews() {
 	}
 }
 
+// shownAfter returns the final run, and the views that were asked for after a time.
+func (s *story) shownAfter(t time.Time) []*Run {
+	all := []*Run{s.final}
+	for _, v := range s.views {
+		if v.Asked.After(t) {
+			all = append(all, &v.Run)
+		}
+	}
+	return all
+}
+
 func (s *story) checkCommits() {
 	for _, c := range s.commits {
 		if !c.IsAcknowledged {
 			continue
 		}
+		later := s.shownAfter(c.Answered)
 		for _, v := range c.Values {
-			got := s.final.FindAt(v.Kind, v.Name, v.Index)
-			if got == nil || !bytes.Equal(got.Data, v.Data) {
+			if slices.ContainsFunc(later, func(r *Run) bool {
+				got := r.FindAt(v.Kind, v.Name, v.Index)
+				return r.Round <= c.Round && (got == nil || !isSame(got.Data, v.Data))
+			}) {
 				s.report(OneStory, "has lost the acknowledged %s %q", v.Kind, v.Name)
 			}
 		}
+		if c.End != "" && c.End != s.final.State {
+			s.report(OneStory, "has lost the acknowledged end as %s", c.End)
+		}
+	}
+}
+
+func (s *story) checkFences() {
+	isUsed := map[string]bool{}
+	for _, c := range s.commits {
+		if !c.IsAcknowledged {
+			continue
+		}
+		if isUsed[c.Revision] {
+			s.report(FencedCommits, "has stored two commits for the revision %s", c.Revision)
+		}
+		isUsed[c.Revision] = true
 		for _, other := range s.views {
 			isLater := other.Asked.After(c.Job.Got) || other.Offset > c.Job.Offset
 			if other.IsJob && isLater && other.Got.Before(c.Sent) {
@@ -195,60 +262,68 @@ func (s *story) checkCommits() {
 }
 
 func (s *story) checkSteps() {
-	hasBegun := map[Step]bool{}
+	type attempt struct {
+		name         string
+		round, index int
+	}
+	hasBegun := map[attempt]bool{}
 	for _, job := range s.views {
 		for _, step := range job.Steps {
 			isStored := slices.ContainsFunc(s.commits, func(c Commit) bool {
-				return c.IsAcknowledged && c.Answered.Before(job.Asked) &&
+				return c.IsAcknowledged && c.Round == step.Round && c.Answered.Before(job.Asked) &&
 					slices.ContainsFunc(c.Values, func(v Value) bool {
-						return v.Name == step.Name && (v.Kind == "outcome" || v.Index >= step.Index)
+						isOver := v.Kind == "outcome" || v.Kind == "failure" && v.Index >= step.Index
+						return v.Name == step.Name && isOver
 					})
 			})
-			if isStored || hasBegun[step] && !s.hasFaults {
+			a := attempt{step.Name, step.Round, step.Index}
+			if isStored || hasBegun[a] && !s.history.HasFaults {
 				s.report(StepsOnce, "has begun %q again in job %d", step.Name, job.Offset)
 			}
-			hasBegun[step] = true
+			// The last failure of an undo is not stored, so a retry repeats that attempt.
+			hasBegun[a] = step.Fate != Exhausts && step.Fate != Refuses
 		}
 	}
 }
 
 func (s *story) checkSignals() {
-	sent, stored := s.sent("signal"), s.final.All("signal")
+	sent, stored := s.sent("signal"), s.final.signals()
 	for _, r := range sent {
-		if placeOf(stored, r.Data) >= 0 || !s.mayBeLate(&r) {
-			s.checkSeen(SignalsOnce, &r, func(run *Run) bool { return placeOf(run.All("signal"), r.Data) >= 0 })
+		if slices.Contains(stored, r.Data) || !s.mayBeLate(&r) {
+			s.checkSeen(SignalsOnce, &r,
+				func(run *Run) bool { return slices.Contains(run.signals(), r.Data) })
 		}
 	}
-	for i, v := range stored {
-		sender := senderOf(sent, &v)
+	for i, data := range stored {
+		sender := senderOf(sent, data)
 		switch {
 		case sender == nil:
-			s.report(SignalsOnce, "has the signal %.60s of no valid request", v.Data)
-		case placeOf(stored, sender.Data) != i:
-			s.report(SignalsOnce, "has the signal %.60s twice", v.Data)
+			s.report(SignalsOnce, "has the signal %.60s of no valid request", data)
+		case slices.Index(stored, data) != i:
+			s.report(SignalsOnce, "has the signal %.60s twice", data)
 		case slices.ContainsFunc(sent, func(r Request) bool {
-			return r.precedes(sender.Sent) && placeOf(stored, r.Data) > i
+			return r.precedes(sender.Sent) && slices.Index(stored, r.Data) > i
 		}):
-			s.report(SignalsOnce, "has the signal %.60s before an earlier one", v.Data)
+			s.report(SignalsOnce, "has the signal %.60s before an earlier one", data)
 		}
 	}
 }
 
 func (s *story) checkWaits() {
-	signals, consumed := s.final.All("signal"), 0
+	signals, all, consumed := s.final.All("signal"), s.final.signals(), 0
 	for _, v := range s.final.All("outcome") {
 		if v.Call != "wait" {
 			continue
 		}
-		if string(v.Data) != "null" {
-			if placeOf(signals, string(v.Data)) != consumed {
-				s.report(SignalsOnce, "has consumed %.60s out of turn", v.Data)
+		if sequence := string(v.Field("signal")); sequence != "" {
+			if consumed >= len(signals) || sequence != strconv.Itoa(signals[consumed].Sequence) {
+				s.report(SignalsOnce, "has consumed its value %s out of turn", sequence)
 			}
 			consumed++
 		} else if deadline := s.final.Find("deadline", v.Name); deadline != nil {
-			used := signals[:min(consumed, len(signals))]
+			used := all[:len(all)-max(len(signals)-consumed, 0)]
 			for _, r := range s.sent("signal") {
-				if r.precedes(time.UnixMilli(deadline.Int()-slackMs)) && placeOf(used, r.Data) < 0 {
+				if r.precedes(time.UnixMilli(deadline.Int()-slackMs)) && !slices.Contains(used, r.Data) {
 					s.report(TrueTimeouts, "has timed out in %q despite %.60s", v.Name, r.Data)
 				}
 			}
@@ -271,7 +346,7 @@ func (s *story) checkDeadlines() {
 			s.report(FirmDeadlines, "has a deadline for %q that no worker has asked for", v.Name)
 		}
 		outcome := s.final.Find("outcome", v.Name)
-		if outcome != nil && string(outcome.Data) == "null" && outcome.AtMs < v.Int() {
+		if outcome != nil && string(outcome.Data) == "{}" && outcome.AtMs < v.Int() {
 			s.report(FirmDeadlines, "has passed the deadline of %q early", v.Name)
 		}
 	}
@@ -285,13 +360,18 @@ func (s *story) checkJoin() {
 			s.report(WholeJoins, "has joined %d of %d children", len(results), started)
 		}
 	}
+	unmatched := slices.Clone(results) // Cancelled children have equal results.
 	for _, child := range s.children {
 		if child.Result == nil {
 			continue
 		}
 		ended++
-		if i := placeOf(results, string(child.Result)); i < 0 || results[i].State != child.State {
+		i := slices.IndexFunc(unmatched,
+			func(v Value) bool { return v.State == child.State && isSame(v.Data, child.Result) })
+		if i < 0 {
 			s.report(WholeJoins, "lacks the result of %s", child.ID)
+		} else {
+			unmatched = slices.Delete(unmatched, i, i+1)
 		}
 	}
 	if len(s.children) != started || len(results) != ended || s.final.OpenChildren != started-ended {
@@ -301,21 +381,21 @@ func (s *story) checkJoin() {
 }
 
 func (s *story) checkCancellations() {
-	sent := s.sent("cancel")
-	isValid := func(r Request) bool { return r.Verdict != Void }
-	if s.final.IsCancelled && s.final.Parent == "" && !slices.ContainsFunc(sent, isValid) {
+	if s.final.IsCancelled && s.final.Parent == "" && !s.mayHave("cancel") {
 		s.report(Cancellations, "is cancelled without a valid request")
 	}
-	for _, r := range sent {
-		hasStarted := slices.ContainsFunc(s.sent("start"),
+	for _, r := range s.sent("cancel") {
+		// Only a caller that is told so loses a cancellation that comes before the start.
+		isEarly := r.Result == "unknown" && !slices.ContainsFunc(s.sent("start"),
 			func(start Request) bool { return start.precedes(r.Sent) })
-		if !hasStarted || !s.final.IsCancelled && s.mayBeLate(&r) {
+		if isEarly || !s.final.IsCancelled && s.mayBeLate(&r) {
 			continue
 		}
-		s.checkSeen(Cancellations, &r, func(run *Run) bool { return run.IsCancelled })
-		for _, job := range s.views {
-			if r.precedes(job.Asked) && len(job.Steps) > 0 && !job.Steps[0].IsCompensation {
-				s.report(Cancellations, "has begun %q in job %d", job.Steps[0].Name, job.Offset)
+		s.checkSeen(Cancellations, &r,
+			func(run *Run) bool { return run.IsCancelled || run.State == "unstarted" })
+		for _, c := range s.commits {
+			if c.IsAcknowledged && r.precedes(c.Sent) && !c.ReportsCancellation {
+				s.report(Cancellations, "has hidden its cancellation from a commit of job %d", c.Job.Offset)
 			}
 		}
 	}
@@ -342,26 +422,19 @@ func (s *story) checkCancelledChildren() {
 	}
 }
 
-func (s *story) checkRevisions() {
-	isUsed := map[string]bool{}
-	for _, c := range s.commits {
-		if c.IsAcknowledged && isUsed[c.Revision] {
-			s.report(FencedCommits, "has stored two commits for the revision %s", c.Revision)
-		}
-		isUsed[c.Revision] = isUsed[c.Revision] || c.IsAcknowledged
-	}
-}
-
 // checkWakeUps judges the views that show a run as a suspension has left it, but for inputs.
 func (s *story) checkWakeUps() {
 	for _, c := range s.commits {
 		for _, v := range s.views {
-			if !c.IsAcknowledged || !c.Suspends || v.Revision != c.NewRevision || v.State == "stalled" {
+			isOpen := v.State != "stalled" && v.Result == nil
+			if !c.IsAcknowledged || !c.Suspends || v.Revision != c.NewRevision || !isOpen {
 				continue
 			}
-			for _, input := range v.Values[min(len(c.Job.Values), len(v.Values)):] {
+			for _, input := range slices.Concat(v.All("signal"), v.All("cancellation")) {
+				isSeen := slices.ContainsFunc(c.Job.Values,
+					func(seen Value) bool { return seen.Sequence == input.Sequence })
 				isLate := v.DueMs == 0 || v.DueMs > max(input.AtMs, c.Answered.UnixMilli())+slackMs
-				if isLate && (input.Kind == "signal" || input.Kind == "cancellation") {
+				if isLate && !isSeen {
 					s.report(PromptWakeUps, "is due at %d despite a %s at %d", v.DueMs, input.Kind, input.AtMs)
 				}
 			}
@@ -370,11 +443,7 @@ func (s *story) checkWakeUps() {
 }
 
 func (s *story) checkDelay() {
-	data := s.final.Find("data", "")
-	if data == nil {
-		return
-	}
-	start := senderOf(s.sent("start"), data)
+	start := senderOf(s.sent("start"), s.startData())
 	for _, job := range s.views {
 		if start != nil && job.IsJob && !job.IsCancelled &&
 			job.Got.UnixMilli()+slackMs < start.Sent.UnixMilli()+start.DelayMs {
@@ -387,7 +456,7 @@ func (s *story) checkBackoffs() {
 	for _, job := range s.views {
 		for _, step := range job.Steps {
 			backoff := job.FindAt("deadline", step.Name, step.Index-1)
-			if backoff != nil && job.Got.UnixMilli()+slackMs < backoff.Int() {
+			if backoff != nil && step.Round == job.Round && job.Got.UnixMilli()+slackMs < backoff.Int() {
 				s.report(FirmDeadlines, "has repeated %q before the end of its backoff", step.Name)
 			}
 		}
@@ -409,7 +478,8 @@ func (s *story) checkStalls() {
 			s.report(TrueStalls, "has stalled without a failure: %s", stall.Reason)
 		}
 		for _, v := range s.views {
-			if v.Asked.After(stall.Got) && v.State != "stalled" && v.IsCancelled == stall.IsCancelled &&
+			goesOn := v.State != "stalled" && v.State != "terminated"
+			if v.Asked.After(stall.Got) && goesOn && v.IsCancelled == stall.IsCancelled &&
 				!mayFall("retry", stall.Asked, v.Got) {
 				s.report(TrueStalls, "is %s without a retry", v.State)
 			}

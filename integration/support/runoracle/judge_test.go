@@ -34,22 +34,25 @@ func newExample() *example {
 		value("data", "", "", `"a"`, 105),
 		value("outcome", "step", "pay", `1`, 205),
 		value("signal", "", "paid", `"one"`, 305),
-		value("outcome", "wait", "first", `"one"`, 405),
+		value("outcome", "wait", "first", `{"signal":2}`, 405),
 		value("deadline", "wait", "second", `605`, 505),
-		value("outcome", "wait", "second", `null`, 705),
+		value("outcome", "wait", "second", `{}`, 705),
 		value("children", "map", "items", `1`, 805),
 		{Kind: "child", Call: "map", Name: "items", State: "completed", Data: []byte(`"c"`), AtMs: 905},
-		value("outcome", "map", "items", `null`, 1005),
+		value("outcome", "map", "items", `{}`, 1005),
 		value("signal", "", "paid", `"two"`, 1105),
-		value("outcome", "wait", "third", `"two"`, 1205),
+		value("outcome", "wait", "third", `{"signal":9}`, 1205),
 	}}
+	for i := range e.run.Values {
+		e.run.Values[i].Sequence = i
+	}
 	e.child = &Run{ID: "~c", Parent: "a", State: "completed", Result: []byte(`"c"`)}
 	e.undone = &Run{ID: "b", State: "cancelled", IsCancelled: true, Result: []byte(`"b"`), Values: []Value{
 		value("data", "", "", `"b"`, 105), value("result", "", "", `"b"`, 405),
 	}}
 	e.Final = map[string]*Run{"a": e.run, "~c": e.child, "b": e.undone}
 	request := func(op, id, data string, ms int64) Request {
-		return Request{op, id, data, Acknowledged, at(ms), at(ms + 10), 0}
+		return Request{op, id, data, Acknowledged, at(ms), at(ms + 10), 0, ""}
 	}
 	e.Requests = []Request{
 		request("start", "a", `"a"`, 100), request("signal", "a", `"one"`, 300), request("signal", "a", `"two"`, 1100),
@@ -62,7 +65,7 @@ func newExample() *example {
 		return &View{Run: seen, Asked: at(ms), Got: at(ms + 10), IsJob: true, Offset: ms, Steps: steps}
 	}
 	e.first, e.second = job(e.run, 1, 150, Step{Name: "pay"}), job(e.run, 3, 350)
-	e.undo = job(e.undone, 1, 300, Step{Name: "undo", IsCompensation: true})
+	e.undo = job(e.undone, 1, 300, Step{Name: "undo pay"})
 	e.Views = []*View{e.first, e.second, e.undo}
 	e.Commits = []Commit{
 		{Job: e.first, Values: slices.Clone(e.run.Values[1:2]), IsAcknowledged: true, Sent: at(200), Answered: at(210)},
@@ -110,7 +113,7 @@ func TestWrongHistories(t *testing.T) {
 		"an aborted start": {OneRun, func(e *example) { e.Requests[start].Verdict = Void }},
 		"an unseen start":  {OneRun, func(e *example) { e.first.Values = nil }},
 		"a second start": {OneRun, func(e *example) {
-			e.Requests = append(e.Requests, Request{"start", "a", `"z"`, Acknowledged, at(10), at(20), 0})
+			e.Requests = append(e.Requests, Request{"start", "a", `"z"`, Acknowledged, at(10), at(20), 0, ""})
 		}},
 		"a changed value": {OneStory, func(e *example) { e.second.Values[data].Data = []byte(`"z"`) }},
 		"another result":  {OneStory, func(e *example) { e.undo.State, e.undo.Result = "cancelled", []byte(`"z"`) }},
@@ -149,8 +152,11 @@ func TestWrongHistories(t *testing.T) {
 		"a lost cancellation":       {Cancellations, func(e *example) { e.undone.IsCancelled = false }},
 		"an aborted cancellation":   {Cancellations, func(e *example) { e.Requests[cancel].Verdict = Void }},
 		"a step after cancellation": {Cancellations, func(e *example) { e.undo.Steps = []Step{{Name: "pay"}} }},
-		"a lost job":                {NoneStuck, func(e *example) { e.run.State = "active" }},
-		"a missed signal":           {NoneStuck, func(e *example) { e.run.Values = e.run.Values[:consumedTwo] }},
+		"a lost early cancellation": {Cancellations, func(e *example) {
+			e.Requests[cancel].Sent, e.Requests[cancel].Answered, e.undone.IsCancelled = at(10), at(20), false
+		}},
+		"a lost job":      {NoneStuck, func(e *example) { e.run.State = "active" }},
+		"a missed signal": {NoneStuck, func(e *example) { e.run.Values = e.run.Values[:consumedTwo] }},
 		"a lost wake-up": {NoneStuck, func(e *example) {
 			e.Requests[signalTwo].Verdict, e.run.Values = Unknown, e.run.Values[:timeout]
 			delete(e.Final, e.child.ID)
@@ -160,7 +166,7 @@ func TestWrongHistories(t *testing.T) {
 }
 
 func (e *example) send(op, id, data string, ms int64) {
-	e.Requests = append(e.Requests, Request{op, id, data, Acknowledged, at(ms), at(ms + 10), 0})
+	e.Requests = append(e.Requests, Request{op, id, data, Acknowledged, at(ms), at(ms + 10), 0, ""})
 }
 
 func (e *example) lastRequest() *Request { return &e.Requests[len(e.Requests)-1] }
@@ -258,7 +264,7 @@ func TestWrongRestores(t *testing.T) {
 		e.send("signal", "a", `"undone"`, 1200)
 		shipped, ship := value("outcome", "step", "ship", `1`, 1125), []Step{{Name: "ship"}}
 		undone := &View{Run: *e.run, Asked: at(1060), Got: at(1070), IsJob: true, Offset: 2000, Steps: ship}
-		undone.Values = append(slices.Clone(e.run.Values[:storedTwo]), shipped)
+		undone.Values = append(slices.Clone(e.run.Values[:storedTwo]), value("outcome", "step", "pack", `1`, 1055))
 		e.Views = append(e.Views, undone,
 			&View{Run: *e.run, Asked: at(1350), Got: at(1360), IsJob: true, Offset: 1000, Steps: ship})
 		e.Commits = append(e.Commits, Commit{
