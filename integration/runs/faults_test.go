@@ -1,7 +1,6 @@
 package runs
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -10,15 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
-	"github.com/chronosdb/chronosdb/integration/support/runoracle"
+	"github.com/chronosdb/chronosdb/integration/support/runload"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
@@ -28,16 +25,10 @@ var (
 )
 
 const (
-	// requestInterval limits each client's rate, so that the workers keep up.
-	requestInterval = 50 * time.Millisecond
-	retryInterval   = 200 * time.Millisecond
 	// commitsMin is the least work of a scenario.
 	commitsMin = 600
-	// commitsMax bounds the progress that is awaited between two faults.
-	commitsMax = 100
 	// commitsForCleaning fill several segments of each staging log.
 	commitsForCleaning = 250
-	violationsMax      = 10
 )
 
 // A scenario causes its faults in their order.
@@ -45,6 +36,10 @@ type scenario struct {
 	faults []fault
 	// goesOn adds any faults until -runs.for is over.
 	goesOn bool
+	// programs has the workers, unless the test's own are to run.
+	programs []program
+	// cutsPower runs the servers in the test's process, on simulated disks.
+	cutsPower bool
 }
 
 // In the first of these, an index is rebuilt from a cleaned log. In the second, the slow repair
@@ -75,94 +70,52 @@ func (s scenario) test(t *testing.T) {
 	}
 }
 
-func (s scenario) play(t *testing.T, seed uint64, brokers int) {
-	lock := shortLock
-	if s.faults == nil {
-		lock = longLock
+// play returns the effects.
+func (s scenario) play(t *testing.T, seed uint64, brokers int) map[string]int {
+	if s.cutsPower {
+		return playPowerCuts(t, seed, brokers)
 	}
-	q := newQueue(t, brokers, lock)
-	q.rng, q.history.HasFaults = rand.New(rand.NewPCG(seed, 0)), s.faults != nil
+	workers := newCrew(t, s.programs)
+	q := newQueue(t, brokers, seed, func(o *runload.Options) {
+		o.HasFaults = s.faults != nil
+		if workers != nil {
+			o.Workers, o.Lock = workers.work, libraryLock
+		}
+	})
 	q.shrinkSegments()
 	if s.faults == nil && brokers > 1 {
 		q.cluster.AwaitPreferred()
 	}
-	q.startLoad()
-	defer func() {
-		q.load.stop()
-		t.Log("effects:", q.effects)
-	}()
+	if workers != nil {
+		workers.Queue = q.Queue
+	}
+	q.Start()
+	defer q.Stop()
 	q.disturb(s)
-	for _, effect := range []string{
-		"HTTP request", "Kafka batch", "committed transaction", "aborted transaction", "delayed start", "retry",
-		"later attempt", "cancellation of children", "signal during a turn", "commit of an old revision",
-	} {
-		q.await(effect, 1)
+	q.AwaitCases()
+	if workers != nil {
+		workers.awaitFates()
 	}
-	q.await("commit", commitsMin)
-	q.settle()
-}
-
-// load is the clients, the workers, and an operator who retries stalled runs.
-type load struct {
-	began             time.Time
-	sending           context.Context
-	stopClients, stop func()
-}
-
-func (q *queue) startLoad() {
-	sending, stopSending := context.WithCancel(q.t.Context())
-	working, stopWorking := context.WithCancel(q.t.Context())
-	var clients, others sync.WaitGroup
-	plain, closePlain := q.kafkaClient(q.sendOverKafka)
-	transactional, closeTransactional := q.kafkaClient(q.sendInTransaction, kgo.TransactionalID(topic))
-	stopClients := func() {
-		stopSending()
-		clients.Wait()
+	q.Await("commit", commitsMin)
+	q.Settle()
+	for i := 0; i < brokers && s.faults == nil; i++ {
+		// A broker that has not swept its runs yet lacks the metric.
+		if n, _ := q.cluster.Brokers[i].Metrics().Sum("chronos_run_repairs_total"); n > 0 {
+			t.Errorf("without a fault, %v runs have lost their jobs", n)
+		}
 	}
-	q.load = &load{time.Now(), sending, stopClients, func() {
-		stopWorking()
-		stopClients()
-		others.Wait()
-		closePlain()
-		closeTransactional()
-	}}
-	repeat := func(ctx context.Context, group *sync.WaitGroup, interval time.Duration, do func(*rand.Rand)) {
-		rng := rand.New(rand.NewPCG(q.rng.Uint64(), 0))
-		group.Go(func() {
-			for ticks := time.Tick(interval); ctx.Err() == nil; <-ticks {
-				do(rng)
-			}
-		})
-	}
-	for range workers {
-		repeat(working, &others, time.Millisecond, func(rng *rand.Rand) { q.work(working, rng) })
-	}
-	repeat(working, &others, retryInterval, q.retryStalled)
-	look := func(rng *rand.Rand) { q.look(q.recentID(rng), rng) }
-	for _, send := range []func(*rand.Rand){q.sendOverHTTP, plain, transactional, look} {
-		repeat(sending, &clients, requestInterval, send)
-	}
-}
-
-// settle ends the load, and requires a correct history once the runs are at rest.
-func (q *queue) settle() {
-	ended := time.Now()
-	q.load.stopClients()
-	q.must("judge the history", q.judge)
-	q.load.stop()
-	q.t.Logf("the load has lasted %s, and the runs have come to rest %s later",
-		ended.Sub(q.load.began).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond))
+	return q.Effects()
 }
 
 // shrinkSegments lets the brokers clean their staging logs under a light load.
 func (q *queue) shrinkSegments() {
-	c, err := q.producer()
+	c, err := q.Producer()
 	if err != nil {
 		q.t.Fatal(err)
 	}
 	defer c.Close()
 	change := []kadm.AlterConfig{{Name: "internal.segment.bytes", Value: new("16384")}}
-	q.must("shrink the segments", func() error {
+	q.Must("shrink the segments", func() error {
 		got, err := kadm.NewClient(c).AlterTopicConfigs(q.t.Context(), change, topic)
 		if err != nil {
 			return err
@@ -179,26 +132,17 @@ func (q *queue) disturb(sc scenario) {
 		if i >= len(sc.faults) {
 			f, s = anyFault(rng), q.anyBroker(rng)
 		}
-		q.await("commit", q.count("commit")+1+rng.IntN(commitsMax))
+		q.AwaitProgress()
 		// A restart renews the locks, so none would expire if all faults came in quick succession.
-		if i == 0 || chance(rng, 30) {
-			q.await("late commit", q.count("late commit")+1)
+		if sc.programs == nil && (i == 0 || chance(rng, 30)) {
+			q.Await("late commit", q.Count("late commit")+1)
 		}
 		if f.hitsLeader && len(q.cluster.Brokers) > 1 {
 			s = q.cluster.Broker(q.cluster.Leader(topic, rng.Int32N(partitions)))
 		}
 		f.cause(q, rng, s)
-		q.note(f.name)
+		q.Note(f.name)
 	}
-}
-
-func (q *queue) await(effect string, want int) {
-	q.must("await the effect "+effect, func() error {
-		if got := q.count(effect); got < want {
-			return fmt.Errorf("got %d, want %d", got, want)
-		}
-		return nil
-	})
 }
 
 // A fault disturbs a broker, and repairs it.
@@ -228,12 +172,12 @@ func anyFault(rng *rand.Rand) fault {
 
 // clean restarts all brokers in good order, because cleaning ends at the last checkpoint.
 func (q *queue) clean(_ *rand.Rand, s *harness.Server) {
-	q.await("commit", commitsForCleaning)
+	q.Await("commit", commitsForCleaning)
 	for _, broker := range q.cluster.Brokers {
 		broker.Stop()
 		broker.Up()
 	}
-	if q.count("cleaning") > 0 { // Later there may be too little garbage.
+	if q.Count("cleaning") > 0 { // Later there may be too little garbage.
 		return
 	}
 	// A broker that has too little at its start looks again a minute later.
@@ -263,7 +207,7 @@ func (q *queue) kill(rng *rand.Rand, s *harness.Server) {
 
 func (q *queue) bringUp(rng *rand.Rand, s *harness.Server) {
 	if len(q.cluster.Brokers) > 1 && chance(rng, 50) {
-		q.await("commit", q.count("commit")+1+rng.IntN(commitsMax))
+		q.AwaitProgress()
 	}
 	s.Up()
 }
@@ -280,7 +224,7 @@ func (q *queue) freeze(_ *rand.Rand, s *harness.Server) {
 // awaitSuccessor waits until another broker knows that a frozen one leads no partition.
 func (q *queue) awaitSuccessor(frozen int32) {
 	other := q.cluster.Brokers[int(frozen)%len(q.cluster.Brokers)]
-	q.must("await a successor", func() error {
+	q.Must("await a successor", func() error {
 		metadata, err := harness.Metadata(other.Addr(), topic)
 		if err != nil {
 			return err
@@ -292,40 +236,4 @@ func (q *queue) awaitSuccessor(frozen int32) {
 		}
 		return nil
 	})
-}
-
-// judge reads all runs. It fails while some are at work, but a wrong response stays in the history.
-func (q *queue) judge() (err error) {
-	final := map[string]*runoracle.Run{}
-	q.locked(func() {
-		for _, r := range q.history.Requests {
-			final[r.ID] = nil
-		}
-		for _, v := range q.history.Views {
-			final[v.ID] = nil
-		}
-	})
-	for id := range final {
-		final[id], err = q.read(q.anyBroker(q.rng), id)
-		if err != nil {
-			return err
-		}
-	}
-	var violations []runoracle.Violation
-	q.locked(func() {
-		q.history.Final = final
-		violations = runoracle.Judge(q.history)
-	})
-	if i := slices.IndexFunc(violations, runoracle.Violation.IsLasting); i >= 0 {
-		q.t.Fatal(violations[i])
-	}
-	for _, v := range violations[:min(len(violations), violationsMax)] {
-		err = errors.Join(err, v)
-	}
-	if err == nil {
-		for _, r := range final {
-			q.note("run " + r.State)
-		}
-	}
-	return err
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/integration/support/runload"
 	"github.com/chronosdb/chronosdb/integration/support/runoracle"
 )
 
@@ -15,8 +16,8 @@ import (
 func TestLargeDataReachesItsHome(t *testing.T) {
 	const dataBytes = 700_000
 	text := strings.Repeat("<&", dataBytes/2)
-	q := newQueue(t, 3, shortLock)
-	producer, err := q.producer()
+	q := newQueue(t, 3, 0, func(*runload.Options) {})
+	producer, err := q.Producer()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,8 +27,8 @@ func TestLargeDataReachesItsHome(t *testing.T) {
 	check := func(way string) {
 		for _, s := range q.cluster.Brokers {
 			var r *runoracle.Run
-			q.must("read the run", func() (err error) {
-				r, err = q.read(s, start.ID)
+			q.Must("read the run", func() (err error) {
+				r, err = q.Read(s.HTTPAddr(), start.ID)
 				return err
 			})
 			var got string
@@ -36,26 +37,26 @@ func TestLargeDataReachesItsHome(t *testing.T) {
 			}
 		}
 		for _, op := range []string{"terminate", "delete"} {
-			q.must(op, func() error {
-				_, err := q.change(q.cluster.Brokers[0], object{"op": op, "id": start.ID})
+			q.Must(op, func() error {
+				_, err := q.Change(q.cluster.Brokers[0].HTTPAddr(), object{"op": op, "id": start.ID})
 				return err
 			})
 		}
-		if r, err := q.read(q.cluster.Brokers[0], start.ID); err == nil && r.State != "" {
+		if r, err := q.Read(q.cluster.Brokers[0].HTTPAddr(), start.ID); err == nil && r.State != "" {
 			t.Fatalf("the deleted run is %s", r.State)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	for partition := range int32(partitions) {
-		if err := producer.ProduceSync(ctx, recordOf(start, partition)).FirstErr(); err != nil {
+		if err := producer.ProduceSync(ctx, runload.RecordOf(start, partition)).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 		check(fmt.Sprint("in partition ", partition))
 	}
 	for i, s := range q.cluster.Brokers {
-		q.must("start the run", func() error {
-			_, err := q.change(s, requestOf(start))
+		q.Must("start the run", func() error {
+			_, err := q.Change(s.HTTPAddr(), runload.RequestOf(start))
 			return err
 		})
 		check(fmt.Sprint("at broker ", i+1))
