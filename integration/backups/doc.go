@@ -10,7 +10,8 @@
 //		-backups.count 20 -backups.pending 1000000
 //
 // TestTopicIsRestoredUnderLoad deletes one topic and restores it by the manual's steps, while the
-// other topics have that load and a broker is killed.
+// other topics have that load and a broker is killed. TestWorkflowQueueIsRestored does it with a
+// workflow queue, whose runs an oracle judges.
 //
 // TestOldBackups restores the backups in testdata, which earlier commits have written. After a
 // change of the format, add one and keep the others:

@@ -127,13 +127,35 @@ func (s *source) read(
 	if err == nil && !o.SkipsGroups {
 		positions, err = s.positions(ctx)
 	}
+	var renamed []httpapi.RestoredPosition
+	if s.topic.Config.HoldsRuns && o.As != o.Topic {
+		positions, renamed = r.renameWorkflowGroup(o, positions)
+	}
 	if err == nil {
 		err = r.chooseQueues(ctx, o, positions)
 	}
 	if o.As != o.Topic && !o.MovesQueues {
 		positions = r.asCopy(positions)
 	}
-	return partitions, positions, err
+	return partitions, append(positions, renamed...), err
+}
+
+// renameWorkflowGroup gives the group of a workflow queue the topic's new name. Only that group can
+// commit the runs, so the workers of the old one would repeat their steps in vain.
+func (r *Result) renameWorkflowGroup(
+	o *Options, all []httpapi.RestoredPosition,
+) (others, renamed []httpapi.RestoredPosition) {
+	for _, p := range all {
+		if !p.IsShare || string(p.Group) != o.Topic {
+			others = append(others, p)
+			continue
+		}
+		p.Group = []byte(o.As)
+		renamed = append(renamed, p)
+		r.Notes = append(r.Notes, fmt.Sprintf("%s is a workflow queue of its own. Its runs go on only "+
+			"with workers that name it, and not with those of %s.", o.As, o.Topic))
+	}
+	return others, renamed
 }
 
 // chooseQueues sets o.MovesQueues if a queue's topic gets another name, and its original is gone.
