@@ -22,7 +22,7 @@ func TestPlainKafka(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, string){
 		"first record": checkFirstRecord, "refusals": checkRefusals, "alert": checkAlert, "systemd": checkUnit,
 		"restored source": checkRestoredSource, "restored target": checkRestoredTarget, "older disk": checkOlderDisk,
-		"restored target topic": checkRestoredTargetTopic,
+		"restored target topic": checkRestoredTargetTopic, "workflows": checkWorkflows,
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.Parallel(t)
