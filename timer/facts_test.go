@@ -160,6 +160,7 @@ func (h *factHistory) verify() {
 	}
 	h.checkPositions()
 	h.checkKeys("", "z", factKeyCount+1)
+	h.checkView()
 	h.checkKeys(factKeyOf(h.rng.IntN(factKeyCount)), factKeyOf(h.rng.IntN(factKeyCount)), 1+h.rng.IntN(10))
 	var delivered []string
 	for _, r := range h.delivered() {
@@ -185,6 +186,24 @@ func (h *factHistory) checkPositions() {
 		if err != nil || !staging.IsAt(&f.Entry, rec) {
 			h.t.Fatalf("%s is not at byte %d of its batch: %v", key, f.Entry.At, err)
 		}
+	}
+}
+
+func (h *factHistory) checkView() {
+	got := map[string]string{}
+	h.must(h.s.ViewFacts(h.t.Context(), func(v *FactView) error {
+		err := v.Scan("", "z", func(key string, value []byte) bool { got[key] = string(value); return true })
+		for n := factKeyCount - 1; n >= 0 && err == nil; n -= 3 {
+			value, ok, readErr := v.Fact(factKeyOf(n))
+			if want, exists := h.facts[factKeyOf(n)]; ok != exists || string(value) != want {
+				h.t.Fatalf("a view has %.30q, %v for %s; want %.30q", value, readErr, factKeyOf(n), want)
+			}
+			err = readErr
+		}
+		return err
+	}))
+	if !maps.Equal(got, h.facts) {
+		h.t.Fatalf("a scan gives %.30q, want %.30q", got, h.facts)
 	}
 }
 

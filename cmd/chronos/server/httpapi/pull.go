@@ -237,7 +237,7 @@ type delivery struct {
 func (d *delivery) write(w http.ResponseWriter) {
 	isSent := d.request.Err() == nil
 	if isSent {
-		writeJSON(w, http.StatusOK, "application/json", &d.Received)
+		encodeReceived(d.Received).write(w)
 		isSent = http.NewResponseController(w).Flush() == nil
 	} else { // A client that has only closed its sending side can still read this.
 		writeProblem(w, problemf(kindTimedOut, "the client has closed the connection"))
