@@ -55,6 +55,25 @@ func (n *node) survey() (expired []run.Request) {
 	return expired
 }
 
+func (n *node) headOf(id string) (head run.Head) {
+	n.noError(whileStepping(n.RunUntilIdle, func() error {
+		runs, err := n.part().Runs().Load(n.t.Context(), []run.Lookup{{ID: id}}, 1)
+		if err == nil {
+			head = runs[0].Head
+		}
+		return err
+	}))
+	return head
+}
+
+// restartRun consumes the direct signal of storeRun, and leaves the one from Kafka.
+func (n *node) restartRun(id string) {
+	n.changeRuns(run.Request{Op: run.OpSignal, ID: id, Name: "wake", Key: "k"})
+	n.changeRuns(run.Request{Op: run.OpCommit, ID: id, Commit: &run.Commit{
+		Revision: n.headOf(id).Revision, Restart: &run.Restart{Consumed: []run.SignalLabel{{Name: "s", Key: "k"}}},
+	}})
+}
+
 // storeRun leaves a waiting run with the texts that it returns. They share no part, which the index would compress.
 func (n *node) storeRun(id string) (texts []string) {
 	n.t.Helper()
@@ -75,14 +94,7 @@ func (n *node) storeRun(id string) (texts []string) {
 	n.noError(err)
 	n.appendAcked(request)
 
-	var head run.Head
-	n.noError(whileStepping(n.RunUntilIdle, func() error {
-		runs, err := n.part().Runs().Load(n.t.Context(), []run.Lookup{{ID: id}}, 1)
-		if err == nil {
-			head = runs[0].Head
-		}
-		return err
-	}))
+	head := n.headOf(id)
 	n.changeRuns(run.Request{Op: run.OpCommit, ID: id, Turn: head.Turn, Commit: &run.Commit{
 		Revision: head.Revision, Inputs: head.Inputs, Progress: data(0), Suspend: &run.Suspension{},
 		Values: []run.NewValue{
@@ -101,6 +113,11 @@ func TestTheDataOfRunsLeavesTheDisk(t *testing.T) {
 			n.changeRuns(terminate)
 			n.advance(7*day + time.Second)
 			n.changeRuns(n.survey()...)
+		},
+		"restarted": func(n *node) { n.restartRun("gone") },
+		"deleted after a restart": func(n *node) {
+			n.restartRun("gone")
+			n.changeRuns(terminate, run.Request{Op: run.OpDelete, ID: "gone"})
 		},
 		"with the topic": func(n *node) { n.noError(n.DeleteTopic(n.topic.ID)) },
 	} {
@@ -129,6 +146,8 @@ func TestTheDataOfRunsLeavesTheDisk(t *testing.T) {
 			n.restart() // This waits until Pebble has removed its obsolete files.
 			if n.Image().Topic("flows") == nil {
 				kept = nil
+			} else if name == "restarted" {
+				kept = append(kept, gone[2], gone[3]) // the other signal, and the progress
 			}
 			n.wantOnDisk(all, kept...)
 		})

@@ -65,13 +65,13 @@ func (s queueSession) takeTurn(id, fields string) {
 // stall fails the only attempt of the next job.
 func (s queueSession) stall(id string) {
 	s.T.Helper()
-	receipt, _ := s.receiveTurn(id)
+	receipt, r := s.receiveTurn(id)
 	response := s.call(fmt.Sprintf(
 		`POST /v1/shares/billing/fail {"receipts":[%q],"reason":"KeyError:\n\u001b[31mcents"}`, receipt))
 	if !strings.HasPrefix(response, "200") {
 		s.T.Fatal(response)
 	}
-	s.await("GET /v1/queues/billing/run?id="+id, `"stalled"`)
+	s.await("GET /v1/queues/billing/run?id="+r.ID, `"stalled"`)
 }
 
 func newWorkflowSession(t *testing.T) queueSession {
@@ -131,6 +131,36 @@ func TestRunCalls(t *testing.T) {
 	s.takeTurn("b", `"end":{"state":"failed","data":{"error":"FinalError: no account"}}`)
 	s.expect("!run result billing b", "run show billing b -o json")
 	s.goldenRuns("run_calls.txt")
+}
+
+func TestRunUndosAndRounds(t *testing.T) {
+	t.Parallel()
+	s := newWorkflowSession(t)
+	const declared = `{"kind":"waiting","call":"step","name":"undo charge"},
+		{"kind":"outcome","call":"step","name":"charge","data":{"value":7}},
+		{"kind":"waiting","call":"step","name":"undo ship"}`
+	const failure = `{"error":"FinalError: no\nstock","traceback":"in pick\nFinalError: no stock"}`
+	s.expect("run start billing order --id a", "run signal billing a paid --idempotency-key k")
+	receipt, r := s.receiveTurn("a")
+	revision, _ := r.Revision.MarshalText()
+	s.call(fmt.Sprintf(`POST /v1/shares/billing/commit {"commits":[{"receipt":%q,"id":"a","revision":%q,"inputs":1,
+		"restart":{"data":2,"consumed":[{"name":"paid","key":"k"}]}}]}`, receipt, revision))
+	s.call(fmt.Sprintf(`POST /v1/shares/billing/defer {"receipt":%q}`, receipt))
+	s.takeTurn("a", `"values":[`+declared+`,
+		{"kind":"waiting","call":"step","name":"~end","data":{"state":"failed","data":`+failure+`}},
+		{"kind":"outcome","call":"step","name":"undo ship","data":{"cancelled":true}},
+		{"kind":"failure","call":"step","name":"undo charge","index":1,"data":{"error":"down","traceback":"in refund"}}],
+		"suspend":{"timers":[{"call":"step","name":"undo charge","index":1,"after_ms":3600000}]}`)
+	s.expect("run signal billing a paid --idempotency-key k", "run show billing a", "run signal billing a wake")
+	s.takeTurn("a", `"values":[{"kind":"outcome","call":"step","name":"undo charge","data":{"value":null}}],
+		"end":{"state":"failed","data":`+failure+`}`)
+	s.expect("run show billing a", "run list billing", "run start billing order --id b")
+	s.takeTurn("b", `"values":[`+declared+`],"end":{"state":"completed"}`)
+	s.expect("run show billing b", "run start billing order --id c")
+	s.takeTurn("c", `"values":[`+declared+`],"children":[{"name":"m","workflow":"parcel","data":[1]}],"suspend":{}`)
+	s.stall("~")
+	s.expect("run show billing c", "run terminate billing c", "run show billing c")
+	s.goldenRuns("run_undos.txt")
 }
 
 func TestRetryOfStalledRuns(t *testing.T) {

@@ -39,6 +39,7 @@ type sweepNote struct {
 	// No run is left with a time before cleared. The index is slow to pass over their deleted keys.
 	cleared          run.UnixMs
 	counts           run.Counts
+	blocked          []run.Head
 	sweeps, failures uint // the latter in a row
 }
 
@@ -50,6 +51,8 @@ type sweptPartition struct {
 // RunStats describes the partitions of a workflow queue that this node leads.
 type RunStats struct {
 	Counts run.Counts
+	// Blocked has the results of run.Blocked.
+	Blocked []run.Head
 	// See partition.Runs.
 	Turns, LostCommits, Repairs, LateSignals int64
 }
@@ -79,6 +82,7 @@ func (s *sweeper) sweepAll() (pause time.Duration) {
 			notes[key] = note
 			runs.Age()
 			sum.Counts.Add(note.counts)
+			sum.Blocked = append(sum.Blocked, note.blocked...)
 			sum.Turns += runs.Turns.Load()
 			sum.LostCommits += runs.LostCommits.Load()
 			sum.Repairs += runs.Repairs.Load()
@@ -119,7 +123,7 @@ func (s *sweeper) sweep(p *partition.Partition, home share.Partition, note *swee
 		if err != nil {
 			return err
 		}
-		note.counts = found.Counts
+		note.counts, note.blocked = found.Counts, found.Blocked
 		requests, next := found.Expired, found.Delivered
 		// A refused repair would keep the expired runs on a full disk.
 		mayRepair := len(found.Overdue) > 0 && !p.Runs().StandStill()

@@ -100,3 +100,53 @@ func TestRunsSurviveARollingUpgrade(t *testing.T) {
 	restart(c.Broker(3), d.current)
 	d.finishRuns()
 }
+
+// TestRestartsNeedTheUpgrade sends each restart to a new broker. The other commit of its request must not suffer.
+func TestRestartsNeedTheUpgrade(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.PrepareCluster(t, make([]string, 3))
+	d := startReleased(t, commit070, c)
+	upgrade := func(node int32) {
+		d.on(c.Broker(node)).restartAs(d.current)
+		c.AwaitPreferred()
+		d.Do("cluster wait")
+	}
+	commitOf := func(id, fields string) string {
+		d.changeRun("flows", fmt.Sprintf(`"op":"start","id":%q,"workflow":"account"`, id))
+		receipt, r := d.receiveTurn("flows")
+		revision, _ := r.Revision.MarshalText()
+		return fmt.Sprintf(`{"receipt":%q,"id":%q,"revision":%q,"inputs":0,%s}`, receipt, id, revision, fields)
+	}
+	// restart returns the result of a restart, and the run's round afterwards.
+	restart := func(id string) (run.Result, int64) {
+		commits := commitOf(id, `"restart":{"data":1}`) + "," + commitOf(id+"-other", `"end":{"state":"completed"}`)
+		var got httpapi.RunResults
+		d.Must(json.Unmarshal(d.post("/v1/shares/flows/commit", `{"commits":[`+commits+`]}`), &got))
+		if got.Results[1].Outcome != run.Done {
+			t.Fatalf("the commits have got %+v", got)
+		}
+		var r httpapi.Run
+		d.Must(json.Unmarshal(d.Get(c.Broker(3), "/v1/queues/flows/run?id="+id), &r))
+		d.changeRun("flows", fmt.Sprintf(`"op":"terminate","id":%q`, id))
+		return got.Results[0].Result, r.Round
+	}
+	wantRefused := func(id string) {
+		got, round := restart(id)
+		if got.Outcome != run.Invalid || round != 0 || !strings.Contains(got.Detail, id) ||
+			!strings.Contains(got.Detail, "chronos cluster upgrade") {
+			t.Errorf("%s: got %+v, and round %d", id, got, round)
+		}
+	}
+	upgrade(1)
+	d.Do("queue create flows --workflows --partitions 3 --lock 60s")
+	wantRefused("mixed")
+	upgrade(2)
+	upgrade(3)
+	wantRefused("rolled")
+	d.Do("cluster upgrade")
+	if got, round := restart("raised"); got.Outcome != run.Done || round != 1 {
+		t.Errorf("got %+v, and round %d", got, round)
+	}
+	d.Server.Stop()
+	d.wantRefused("feature level 8")
+}

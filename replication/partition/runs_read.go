@@ -189,8 +189,9 @@ type Delivered struct {
 type Survey struct {
 	Counts    run.Counts
 	Delivered Delivered
-	// Expired and Overdue are the results of the functions of package run.
+	// These are the results of the functions of package run.
 	Expired, Overdue []run.Request
+	Blocked          []run.Head
 }
 
 // Age frees the copies of the runs that have not changed since its last call.
@@ -212,6 +213,9 @@ func (r *Runs) Survey(ctx context.Context, from, before clock.UnixMs) (s Survey,
 		}
 		if err == nil {
 			s.Expired, err = run.Expired(facts, from, v.now)
+		}
+		if err == nil {
+			s.Blocked, err = run.Blocked(facts, from, v.now)
 		}
 		if err == nil {
 			s.Overdue, err = run.Overdue(facts, from, before)

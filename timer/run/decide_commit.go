@@ -78,10 +78,10 @@ func (x *decision) resultOf(d *draft, e *End) json.RawMessage {
 // noteAttempt makes a step's latest failure the run's reason, until that step has its outcome, or
 // the undos begin, after which it gets no further attempt.
 func (d *draft) noteAttempt(v *NewValue) {
-	if v.Call != CallStep || v.Kind == KindOutcome && d.Reason == "" {
+	if v.Call != CallStep || v.Kind != KindFailure && d.Reason == "" {
 		return
 	}
-	prefix := fmt.Sprintf("step %q has failed: ", v.Name)
+	prefix := StepFailed(v.Name)
 	if v.Kind == KindOutcome && strings.HasPrefix(d.Reason, prefix) || v.Name == EndName {
 		d.Reason = ""
 	} else if v.Kind == KindFailure {
@@ -90,6 +90,9 @@ func (d *draft) noteAttempt(v *NewValue) {
 		}
 	}
 }
+
+// StepFailed returns the beginning of a run's reason while one of its steps is retried.
+func StepFailed(name string) string { return fmt.Sprintf("step %q has failed: ", name) }
 
 // errorOf returns the beginning of the error in a failure or a result, or "" if it has none.
 func errorOf(data json.RawMessage) string {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -132,6 +133,18 @@ func Expired(facts Facts, from, now UnixMs) (all []Request, err error) {
 		return len(all) < EntriesMax
 	})
 	return all, err
+}
+
+// blockedSampleMax bounds the runs that Blocked examines.
+const blockedSampleMax = 100
+
+// Blocked returns the runs whose workers have failed or deferred their last turns. It examines the
+// active runs that were due first from a time on, because such a run keeps its due time.
+func Blocked(facts Facts, from, now UnixMs) ([]Head, error) {
+	q := Query{State: Active, From: []byte(dueKey(Open, from, "")), Limit: blockedSampleMax}
+	page, err := List(facts, q, 0, now)
+	return slices.DeleteFunc(page.Heads,
+		func(h Head) bool { return !strings.HasPrefix(h.Reason, turnFailed) }), err
 }
 
 // Overdue returns up to EntriesMax requests that give new turns to the runs that were due in [from,

@@ -57,3 +57,22 @@ func TestRetryLeavesOnlyLaterFailuresAsTheReason(t *testing.T) {
 	store(KindFailure, "undo pay", 1, `{"error":"down"}`, `step "undo pay" has failed: down`)
 	store(KindOutcome, "undo pay", 0, `{"value":null}`, "")
 }
+
+func TestOnlyAFailedTurnBlocksARun(t *testing.T) {
+	h := newHome(t)
+	h.Room = 3
+	h.do(start("blocked"), start("ready"), start("retried"))
+	failure := NewValue{Kind: KindFailure, Call: CallStep, Name: "s", Index: 1, Data: []byte(`{"error":"down"}`)}
+	h.do(h.commit("blocked", Commit{Failure: "no such workflow"}), h.commit("retried", Commit{Values: []NewValue{failure}}))
+	blocked := func() (ids string) {
+		heads, err := Blocked(h, h.Now, h.Now)
+		h.must(err)
+		for i := range heads {
+			ids += heads[i].ID
+		}
+		return ids
+	}
+	equal(h, "blocked runs", blocked(), "blocked")
+	h.do(h.commit("blocked", restart("")))
+	equal(h, "blocked runs after a commit", blocked(), "")
+}

@@ -49,6 +49,7 @@ func (s *Server) startWatcher() *health.Watcher {
 		f.Others = append(f.Others, topicRestoreReading(s.replicas.Image()))
 		f.Others = append(f.Others, queueReadings(s.shares.Problems())...)
 		f.Others = append(f.Others, stalledRunsReading(s.shares.RunStats()))
+		f.Others = append(f.Others, blockedRunsReading(s.shares.RunStats()))
 		f.Notes = append(f.Notes, s.logLevelNotes()...)
 		f.Notes = append(f.Notes, s.levelNotes()...)
 		f.Others = append(f.Others, s.securityReadings()...)

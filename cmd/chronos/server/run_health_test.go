@@ -28,3 +28,22 @@ func TestAStalledRunIsReportedUntilItsRetry(t *testing.T) {
 		t.Errorf("the stall is also reported as %q", found)
 	}
 }
+
+func TestADeferredRunIsReportedUntilAWorkerTakesIt(t *testing.T) {
+	seeds.Long(t)
+	s := startWatched(t)
+	s.call(`POST /v1/queues {"name":"flows","partitions":1,"workflows":true}`, 200, "")
+	s.call(`POST /v1/queues/flows/runs {"requests":[{"op":"start","id":"r","workflow":"order"}]}`, 200, "done")
+	commit := func(fields string) (job string) {
+		job = s.until(`POST /v1/shares/flows/receive {"wait":"0s","runs":true}`, has(`"receipt"`))
+		receipt := regexp.MustCompile(`"receipt":"[^"]*"`).FindString(job)
+		revision := regexp.MustCompile(`"revision":"[^"]*"`).FindString(job)
+		s.call(`POST /v1/shares/flows/commit {"commits":[{"id":"r","inputs":0,`+receipt+","+revision+","+fields+"}]}",
+			200, "done")
+		return job
+	}
+	s.call("POST /v1/shares/flows/defer "+receiptIn(commit(`"failure":"this worker lacks the workflow"`)), 200, "")
+	s.until("GET /health/details", has(`at least 1 in queue \"flows\", such as one that needs the workflow \"order\"`))
+	commit(`"suspend":{}`)
+	s.until("GET /metrics", has(`chronos_condition{condition="blocked_runs"} 0`))
+}

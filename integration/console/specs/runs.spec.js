@@ -20,6 +20,7 @@ async function commit(server, changes) {
   const commits = [{ receipt, id: run.id, revision: run.revision, inputs: run.inputs, ...changes }];
   const { results } = await server.api('POST', 'v1/shares/flows/commit', { commits });
   expect(results).toMatchObject([{ result: 'done' }]);
+  return { receipt };
 }
 
 test('a run shows its calls, children and signals as text', async ({ page, server }) => {
@@ -73,6 +74,33 @@ test('a run shows its calls, children and signals as text', async ({ page, serve
   await expect(ui.rows(ui.card(page, 'Children'))).toHaveCount(2);
   await ui.card(page, 'Children').getByRole('link').first().click();
   await expect(ui.fact(page, 'Parent')).toHaveText(id);
+});
+
+test('a run shows its round, its undos and why it has failed', async ({ page, server }) => {
+  await server.chronos('queue create flows --workflows --partitions 1');
+  await request(server, { op: 'start', id: 'r', workflow: 'order' });
+  const { receipt } = await commit(server, { restart: { data: 1 } });
+  await server.api('POST', 'v1/shares/flows/defer', { receipt });
+  const end = { state: 'failed', data: { error: 'no stock' } };
+  await commit(server, {
+    values: [
+      { kind: 'waiting', call: 'step', name: 'undo mail' },
+      { kind: 'waiting', call: 'step', name: 'undo charge' },
+      { kind: 'outcome', call: 'step', name: 'charge', data: { value: 7 } },
+      { kind: 'waiting', call: 'step', name: '~end', data: end },
+      { kind: 'outcome', call: 'step', name: 'undo charge', data: { value: null } },
+    ],
+    end,
+  });
+  await open(page, server, '#/queues/flows/runs/r');
+  await expect(ui.fact(page, 'Round')).toHaveText('1');
+  await expect(page.locator('main')).toContainText('The run has failed: no stock');
+  await expect(ui.rows(ui.card(page, 'Calls'))).toHaveText([/^charge stepDone1/]);
+  await expect(ui.rows(ui.card(page, 'Undos'))).toHaveText([
+    /^undo chargeDone1/,
+    /^undo mailNot needed0/,
+  ]);
+  await expectAccessible(page);
 });
 
 test('a stalled run is retried, cancelled, terminated and deleted', async ({ page, server }) => {

@@ -15,6 +15,7 @@ import (
 type outcome struct {
 	Value       json.RawMessage `json:"value"`
 	Error       *string         `json:"error"`
+	Traceback   string          `json:"traceback"`
 	Signal      *int64          `json:"signal"` // its sequence
 	IsCancelled bool            `json:"cancelled"`
 	IsDeferred  bool            `json:"deferred"`
@@ -36,6 +37,7 @@ type call struct {
 	outcome                *outcome
 	failures               int
 	lastError              *string
+	isUndo                 bool
 	// children counts those that have started. unsuccessful is a part of endedChildren.
 	children, endedChildren, unsuccessful int
 }
@@ -48,6 +50,8 @@ func (c *call) add(v *run.Value) {
 		if o := outcomeOf(v.Data); !o.IsDeferred {
 			c.failures, c.lastError = c.failures+1, o.Error
 		}
+	case run.KindWaiting:
+		c.isUndo = v.Call == run.CallStep
 	case run.KindDeadline:
 		_ = json.Unmarshal(v.Data, &c.deadline) // The server has written a number.
 	case run.KindChildren:
@@ -63,16 +67,12 @@ func (c *call) add(v *run.Value) {
 	}
 }
 
-// callRows lists the calls in the order of their first values.
-func callRows(r *httpapi.Run) [][]string {
-	var all []*call
-	calls, signals := map[run.Label]*call{}, map[int64]*run.Value{}
+// callsOf returns the calls and the undos in the order of their first values.
+func callsOf(r *httpapi.Run) (all []*call) {
+	calls := map[run.Label]*call{}
 	for i := range r.Values {
 		v := &r.Values[i]
-		if v.Kind == run.KindSignal {
-			signals[v.Sequence] = v
-		}
-		if v.Call == "" {
+		if v.Call == "" || isEnd(*v) {
 			continue
 		}
 		key := run.Label{Call: v.Call, Name: v.Name}
@@ -82,8 +82,21 @@ func callRows(r *httpapi.Run) [][]string {
 		}
 		calls[key].add(v)
 	}
+	return all
+}
+
+func callRows(r *httpapi.Run) [][]string {
+	signals := map[int64]*run.Value{}
+	for i := range r.Values {
+		if v := &r.Values[i]; v.Kind == run.KindSignal {
+			signals[v.Sequence] = v
+		}
+	}
 	rows := [][]string{{"CALL", "NAME", "SINCE", "ENDED", "ATTEMPTS", "OUTCOME", "DETAIL"}}
-	for _, c := range all {
+	for _, c := range callsOf(r) {
+		if c.isUndo {
+			continue
+		}
 		rows = append(rows, withDashes([]string{
 			string(c.kind), output.NameCell(c.name), timeText(c.since), timeText(c.ended), c.attempts(),
 			c.status(r.State), c.detail(signals),

@@ -21,7 +21,7 @@ import (
 
 const listHelp = `List the runs of a workflow queue, one partition after another. The states are:
 
-  unstarted   has got a signal, but no start
+  unstarted   has got a signal or a cancellation, but no start
   waiting     waiting for a time, a signal or its children
   active      ready for a worker, or held by one
   stalled     cannot go on until chronos run retry
@@ -30,9 +30,9 @@ const listHelp = `List the runs of a workflow queue, one partition after another
   cancelled   ended after chronos run cancel
   terminated  ended by chronos run terminate
 
-DUE is the time at which a run needs a worker. REASON says why it has stalled, or why a step or a
-turn is being retried. Within a partition, the order is that of the IDs, or with --state alone that
-of the due or expiry times.`
+DUE is the time at which a run needs a worker. REASON says why it has stalled or failed, or why a
+step or a turn is being retried. Within a partition, the order is that of the IDs, or with --state
+alone that of the due or expiry times.`
 
 // listDefault is the default of --count.
 const listDefault = 100
@@ -66,7 +66,7 @@ func (s *runCommand) newList() *cobra.Command {
 	flags.Var(states, "state", "only runs in this state")
 	flags.Var(flagvalue.Name(&workflow), "workflow", "only runs of this workflow")
 	flags.Var(flagvalue.Integer(&version, 1, math.MaxInt32), "version",
-		"only runs that began with this version of their workflow")
+		"only runs that began or restarted with this version of their workflow")
 	flags.Var(flagvalue.Name(&parent), "parent", "only the children of the run with this ID")
 	flags.Var(flagvalue.Name(&prefix), "id-prefix", "only runs whose IDs begin with this text")
 	flags.IntVarP(&count, "count", "n", count, "maximum number of runs to list (alias: --limit)")

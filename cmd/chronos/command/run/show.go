@@ -3,6 +3,8 @@ package run
 import (
 	"fmt"
 	"net/url"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/run"
 )
 
-const showHelp = `Show a run with its calls, and the signals that no wait has consumed.
+const showHelp = `Show a run with its calls, its undos, and the signals that no wait has consumed.
+After a restart, it has only those of its present round.
 
 A call appears once it has stored something, so a step in its first attempt is missing. The columns
 are:
@@ -21,6 +24,10 @@ are:
   ATTEMPTS  the attempts of a step that have ended, without the deferred ones
   OUTCOME   how the call has ended, or what it waits for
   DETAIL    its value, its last error, its signal or its children
+
+The undos are listed in the order in which they run. One is "declared" until it runs, even if the
+workflow has dropped it with keep. It is "not needed" if the run has ended without it, or if its
+step never began, and "skipped" in a terminated run.
 
 The tables shorten long values. -o json has all of them in full, with each failed attempt.
 chronos run list --parent lists the children.`
@@ -46,7 +53,7 @@ func (s *runCommand) newShow() *cobra.Command {
 			if err := p.Table(fieldRows(&r)); err != nil {
 				return err
 			}
-			return p.Section(callRows(&r), signalRows(r.Values))
+			return p.Section(callRows(&r), undoRows(&r), signalRows(r.Values))
 		},
 	})
 }
@@ -69,13 +76,21 @@ func fieldRows(r *httpapi.Run) (rows [][]string) {
 	if r.Version > 0 {
 		add("version", fmt.Sprint(r.Version))
 	}
+	if r.Round > 0 {
+		add("round", fmt.Sprint(r.Round))
+	}
 	add("state", string(r.State))
-	addLines("reason", r.Reason)
+	if r.State != run.Failed { // The failure below has the whole of it.
+		addLines("reason", r.Reason)
+	}
 	if r.Parent != "" {
 		add("parent", visible(r.Parent))
 	}
 	if r.OpenChildren > 0 {
 		add("open children", fmt.Sprint(r.OpenChildren))
+	}
+	if r.StalledChildren > 0 {
+		add("stalled children", fmt.Sprint(r.StalledChildren))
 	}
 	add("started", timeText(r.StartedMs))
 	add("changed", timeText(r.ChangedMs))
@@ -97,7 +112,24 @@ func fieldRows(r *httpapi.Run) (rows [][]string) {
 	} else {
 		addLines("failure", reasonOf(r.Result))
 	}
+	addLines("traceback", tracebackOf(r))
 	return rows
+}
+
+// tracebackOf returns that of a failed run, or that of the step's attempt which is the run's
+// reason. The reason for a stall has its own.
+func tracebackOf(r *httpapi.Run) string {
+	if r.State == run.Failed {
+		return outcomeOf(r.Result).Traceback
+	}
+	for _, v := range slices.Backward(r.Values) {
+		if v.Kind == run.KindFailure && strings.HasPrefix(r.Reason, run.StepFailed(v.Name)) {
+			if o := outcomeOf(v.Data); !o.IsDeferred {
+				return o.Traceback
+			}
+		}
+	}
+	return ""
 }
 
 func signalRows(values []run.Value) [][]string {

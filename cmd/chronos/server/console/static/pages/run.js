@@ -11,7 +11,15 @@ import { hex, printable, userText } from '../lib/text.js';
 import { time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import { refusalOf } from './records.js';
-import { callsCard, hasEnded, isRounded, jsonText, ofKind, signalsCard } from './run_calls.js';
+import {
+  callsCard,
+  hasEnded,
+  isRounded,
+  jsonText,
+  ofKind,
+  signalsCard,
+  undosCard,
+} from './run_calls.js';
 import { runBadge, runLink, runList, runsHref } from './runs.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
@@ -98,8 +106,8 @@ function runButtons(topic, run) {
   });
   const signal = act(() => signalDialog(topic, id));
   const isOpen = !hasEnded(run) && state !== 'unstarted';
-  const cancels = 'The workflow is told at its next call, and can clean up before it ends.';
-  const terminates = 'The run ends at once, and cannot clean up. This cannot be undone.';
+  const cancels = 'The workflow stops at its next call, and its undos then run.';
+  const terminates = 'The run ends at once, and none of its undos runs. This is final.';
   const deletes = 'All that the run has stored is lost, and its ID can start a new run.';
   return [
     state === 'stalled' && ui.button('Retry', retry, 'primary'),
@@ -125,6 +133,8 @@ function details(topic, run) {
       ui.facts({
         Workflow: run.workflow && userText(run.workflow),
         Version: run.version,
+        Round: !!run.round && run.round,
+        'Stalled children': !!run.stalled_children && run.stalled_children,
         Parent: run.parent && runLink(topic, run.parent),
         Started: run.started_ms && time(run.started_ms),
         Changed: time(run.changed_ms),
@@ -160,6 +170,7 @@ export async function runPage({ params: [topic = '', id = ''], query }) {
       ofKind(run, 'children').length > 0 &&
       (await runList(topic, { parent: run.id }, query['cursor'] ?? '').catch(refusalOf));
     const cut = 'The run is far above its limits, so some of its values are left out.';
+    const hasStopped = run.state === 'stalled' || run.state === 'failed';
     return {
       title: run.id,
       parents,
@@ -168,14 +179,15 @@ export async function runPage({ params: [topic = '', id = ''], query }) {
       body: [
         !!run.reason &&
           ui.notice(
-            run.state === 'stalled' ? 'bad' : 'warn',
+            hasStopped ? 'bad' : 'warn',
             'stall',
-            run.state === 'stalled' ? 'The run has stalled: ' : 'Retrying, because ',
+            hasStopped ? `The run has ${run.state}: ` : 'Retrying, because ',
             userText(run.reason, dataCharactersMax),
           ),
         run.values_cut && ui.notice('warn', 'cut', cut),
         details(topic, run),
         callsCard(run),
+        undosCard(run),
         children && ui.card('Children', false, children),
         signalsCard(run),
       ],

@@ -1,4 +1,4 @@
-// The calls and the signals of a run, which are derived from its stored values.
+// The calls, the undos and the signals of a run, which are derived from its stored values.
 
 import { h } from '../lib/dom.js';
 import { count, duration, sum } from '../lib/numbers.js';
@@ -16,6 +16,8 @@ import * as ui from '../lib/widgets.js';
 const rowsMax = 200;
 const failuresMax = 5;
 const dataCharactersMax = 200;
+/** The libraries store a run's end as a step of this name, before its first undo. */
+const endName = '~end';
 
 /** @param {unknown} value */
 export const isRounded = (value) => Number.isInteger(value) && !Number.isSafeInteger(value);
@@ -70,13 +72,16 @@ function callsOf({ values = [] }) {
   const calls = new Map();
   for (const value of values) {
     const { call, name = '' } = value;
-    if (!call) continue;
+    if (!call || (call === 'step' && name === endName)) continue;
     const found = calls.get(`${call} ${name}`) ?? { call, name, values: [] };
     found.values.push(value);
     calls.set(`${call} ${name}`, found);
   }
   return [...calls.values()];
 }
+
+/** @param {Call} call */
+const isUndo = (call) => call.call === 'step' && ofKind(call, 'waiting').length > 0;
 
 /** @param {Call} call */
 function childrenText(call) {
@@ -132,7 +137,7 @@ function failureLine(failure) {
 
 /** @param {Run} run */
 export function callsCard(run) {
-  const calls = callsOf(run);
+  const calls = callsOf(run).filter((call) => !isUndo(call));
   const start = run.started_ms ?? run.changed_ms;
   const end = hasEnded(run) ? (ofKind(run, 'result')[0]?.at_ms ?? run.changed_ms) : now();
   const percent = (/** @type {number} */ ms) =>
@@ -172,6 +177,36 @@ export function callsCard(run) {
     cutNote(calls),
     calls.length > 0 ? [list, ui.padded(ui.muted(note))] : ui.message('No call is stored.', note),
   );
+}
+
+/**
+ * @param {Run} run
+ * @param {Call} undo
+ * @returns {Status}
+ */
+function undoStatus(run, undo) {
+  const [outcome] = ofKind(undo, 'outcome');
+  if (fieldsOf(outcome)['cancelled']) return ['Not needed', 'plain'];
+  if (outcome) return statusOf(run, undo);
+  if (run.state === 'terminated') return ['Skipped', 'warn'];
+  if (hasEnded(run)) return ['Not needed', 'plain'];
+  return ofKind(undo, 'failure').length > 0 ? statusOf(run, undo) : ['Declared', 'plain'];
+}
+
+/**
+ * Lists the undos in the order in which they run.
+ * @param {Run} run
+ */
+export function undosCard(run) {
+  const undos = callsOf(run).filter(isUndo);
+  const rows = undos.slice(-rowsMax).map((undo) => ({ ...undo, status: undoStatus(run, undo) }));
+  const list = ui.table(rows.reverse(), ({ name }) => name, [
+    ['Undo', ({ name }) => userText(name, 60)],
+    ['Outcome', ({ status: [label, tone] }) => ui.badge(label, tone)],
+    ['Attempts', attemptsOf, 'number'],
+    ['Details', (undo) => ofKind(undo, 'failure').slice(-failuresMax).map(failureLine), 'wide'],
+  ]);
+  return undos.length > 0 && ui.card('Undos', cutNote(undos), list);
 }
 
 /** @param {Run} run */
