@@ -175,6 +175,15 @@ func BenchmarkRounds(b *testing.B) {
 			c.commit(run.Commit{Suspend: &run.Suspension{}})
 		}
 	}
+	// Each turn ends one round, and sleeps in the next.
+	sleeping := func(c *costedRun, from, to int) {
+		nap := []run.Timer{{Call: run.CallSleep, Name: "nap", AfterMs: 1}}
+		for range to - from {
+			c.receive()
+			c.commit(run.Commit{Restart: &run.Restart{}})
+			c.commit(run.Commit{Suspend: &run.Suspension{Timers: nap}})
+		}
+	}
 	// Each turn books many signals, which were sent ahead rounds earlier.
 	inTurns := func(ahead int) func(c *costedRun, from, to int) {
 		return func(c *costedRun, from, to int) {
@@ -194,6 +203,7 @@ func BenchmarkRounds(b *testing.B) {
 		work    func(c *costedRun, from, to int)
 	}{
 		{"one-by-one", func(*costedRun) {}, oneByOne},
+		{"sleeping", func(*costedRun) {}, sleeping},
 		{"backlog", func(c *costedRun) { c.signal("entry", 0, waiting) }, inTurns(waiting)},
 		{"unwanted", func(c *costedRun) { c.signal("other", 0, waiting) }, inTurns(0)},
 	} {
