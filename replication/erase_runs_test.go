@@ -55,17 +55,6 @@ func (n *node) survey() (expired []run.Request) {
 	return expired
 }
 
-func (n *node) headOf(id string) (head run.Head) {
-	n.noError(whileStepping(n.RunUntilIdle, func() error {
-		runs, err := n.part().Runs().Load(n.t.Context(), []run.Lookup{{ID: id}}, 1)
-		if err == nil {
-			head = runs[0].Head
-		}
-		return err
-	}))
-	return head
-}
-
 // restartRun consumes the direct signal of storeRun, and leaves the one from Kafka.
 func (n *node) restartRun(id string) {
 	n.changeRuns(run.Request{Op: run.OpSignal, ID: id, Name: "wake", Key: "k"})

@@ -60,7 +60,7 @@ func TestAViewHasTheFactsOfOneBatch(t *testing.T) {
 
 func TestAViewStopsWithItsContext(t *testing.T) {
 	h, visited := newFixture(t, Options{}), 0
-	h.keepLarge("", "a", "b")
+	h.keepLarge("old", "a", "b")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	err := h.s.ViewFacts(ctx, func(v *FactView) error {
