@@ -92,7 +92,9 @@ export class Runner {
   #wake = () => {};
 
   /** The first failure that a handler has not asked for. `runNext` throws it. */
-  #unexpected?: { error: unknown } | undefined;
+  #unexpected?: { error: unknown };
+  /** The same for a step. It has not failed its job, so `drain` throws it only at its end. */
+  stepFailure?: { error: unknown } | undefined;
 
   constructor(transport: Transport, group: Group, settings: Settings) {
     this.#transport = transport;
@@ -260,7 +262,7 @@ export class Runner {
     this.#running.delete(job.position);
     this.#stuck.delete(job);
     if (suspect === job) suspect = undefined;
-    this.#unexpected ??= job.unexpected;
+    this.stepFailure ??= job.unexpected;
     if (job.isSettled) {
       if (failure) {
         this.#unexpected ??= failure;

@@ -81,6 +81,8 @@ export async function drain(
       before = count;
       for (const runner of runners) count += await runner.runNext();
     }
+    const failure = runners.find((runner) => runner.stepFailure)?.stepFailure;
+    if (failure) throw failure.error;
     return count;
   } finally {
     await allOf(runners.map((runner) => runner.finish()));

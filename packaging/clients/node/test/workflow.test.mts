@@ -287,9 +287,10 @@ test('an advance drains at each due time of all partitions', async () => {
   }
 });
 
-test('drain throws the exception of a step after its commit', async () => {
+test('drain throws the exception of a step at its end', async () => {
   const stage = new Stage();
   const queue = await stage.begin(workflow('broken', (run) => run.step('call', down)));
+  await queue.add('broken', null);
   await assert.rejects(queue.drain(), Outage);
   assert.deepEqual([(await stage.status()).state, await queue.drain()], ['waiting', 0]);
 });

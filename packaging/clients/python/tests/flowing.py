@@ -19,7 +19,7 @@ class Outage(Exception):
     pass
 
 
-def down() -> None:
+def down() -> object:
     raise Outage("down")
 
 
@@ -55,8 +55,8 @@ class Stage:
         """Is `act` for a step that fails while `is_down`."""
         return lambda *_: down() if self.is_down else self.act(name)()
 
-    def cancel(self) -> None:
-        self.flows.cancel("r")
+    def cancel(self) -> object:
+        return self.flows.cancel("r")
 
     def status(self, id: str = "r") -> RunStatus:
         found = self.flows.get(id)

@@ -438,8 +438,9 @@ def test_an_advance_drains_at_each_due_time_of_all_partitions(stage: Stage) -> N
         assert stage.status(f"short-{n}").state == "completed"
 
 
-def test_drain_raises_the_exception_of_a_step_after_its_commit(stage: Stage) -> None:
+def test_drain_raises_the_exception_of_a_step_at_its_end(stage: Stage) -> None:
     flows = stage.begin(workflow("broken")(lambda run: run.step("call", down)))
+    flows.add("broken")
     with pytest.raises(Outage):
         flows.drain()
     assert (stage.status().state, flows.drain()) == ("waiting", 0)
@@ -478,9 +479,10 @@ def test_an_undo_may_return_anything_but_a_coroutine(stage: Stage) -> None:
 
 def test_a_misused_undo_or_restart_stalls_at_once(stage: Stage) -> None:
     wrong: Any = lambda: None  # noqa: E731
+    unary: Any = lambda result: result  # noqa: E731
     bodies: dict[str, Callable[[Run], object]] = {
         "that takes the result": lambda run: run.step("a", down, undo=wrong),
-        "without parameters": lambda run: run.undo("a", wrong and (lambda result: result)),
+        "without parameters": lambda run: run.undo("a", unary),
         "leaves no room": lambda run: run.step("a" * 251, down, undo=id),
         "begins with ~": lambda run: run.step("~end", down),
         "follows restart": lambda run: [run.restart(), run.step("a", down)],

@@ -322,8 +322,8 @@ class Group:
             return  # It was returned before it could begin.
         del self.running[attempt.position]
         attempt.job._parent = None
-        if self._shift.drains and attempt.job._unexpected:
-            self._shift.stop(attempt.job._unexpected)
+        if self._shift.drains:
+            self._shift.step_error = self._shift.step_error or attempt.job._unexpected
         if attempt.is_suspect:
             _suspects_turn.get().release()
         was_locked, attempt.is_locked = attempt.is_locked, False

@@ -19,6 +19,7 @@ class Shift:
         self.is_hurried = False  # The grace period is over.
         self.has_ended = False  # `close` has returned, but some handlers may still run.
         self.error: BaseException | None = None  # what has ended the worker
+        self.step_error: BaseException | None = None  # A drain raises it at its end.
         self.count = 0  # of the attempts that a handler has got
 
     def stop(self, error: BaseException | None = None, *, hurries: bool = False) -> None:

@@ -256,7 +256,10 @@ class Workflows(BaseWorkflows):
         self._client.work(handle, **rest)
 
     def drain(self, **options: Unpack[WorkerOptions]) -> int:
-        """Is `Client.drain` for this queue, and counts the turns."""
+        """Is `Client.drain` for this queue, and counts the turns.
+
+        It raises the first unexpected exception of a step once no turn is left.
+        """
         handle, rest = self._worker(options)
         return self._client.drain(handle, **rest)
 

@@ -49,7 +49,7 @@ class Supervisor:
                 pass
         except BaseException as error:
             self.shift.stop(error)
-        self.shift.stop()
+        self.shift.stop(self.shift.step_error)
 
     def stop(self) -> None:
         if self.is_here():
