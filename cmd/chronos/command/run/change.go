@@ -20,11 +20,10 @@ import (
 
 const cancelHelp = `Ask a run to stop.
 
-A running step finishes. The workflow then gets RunCancelled at its next call, and may undo its work
-with further steps. The run therefore ends only after a worker has got it. chronos run terminate
-ends a run without a worker.`
+A running step finishes. The workflow then stops at its next call, and its undos run. The run
+therefore ends only after a worker has got it. chronos run terminate ends a run without a worker.`
 
-const terminateHelp = `End a run at once, without a worker and without its compensation.
+const terminateHelp = `End a run at once, without a worker and without its undos.
 
 A running step is not stopped, but its outcome is not stored. The run's open children are cancelled.
 To let the workflow undo its work, use chronos run cancel.`
