@@ -6,5 +6,8 @@
 // passes generated values from each language to each. The tests of the manual's workers and the
 // benchmark also install the libraries with this package.
 //
+// TestWorkflowTable plays the scripts in testdata/workflows with each library, and demands the same
+// effects and stored values from all. The README there describes their language.
+//
 // packaging/clients/DESIGN.md has the commands and their options.
 package appclients

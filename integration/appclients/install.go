@@ -20,6 +20,7 @@ type Client struct {
 	probe   string // command that fails if a required program is missing
 	debian  string // package that provides the required programs
 	install string // script that builds the package from ./source, and installs it in .
+	commit  string // of a release; empty for the checkout
 
 	once sync.Once
 	dir  string
@@ -43,6 +44,19 @@ var (
 	}
 )
 
+// releasedCommit is that of version 0.7.0.
+const releasedCommit = "6dbec8cc1007f21966b8f3ef92ae4a72a98cadc0"
+
+// released has the last release of each library.
+var released = map[*Client]*Client{Node: Node.at(releasedCommit), Python: Python.at(releasedCommit)}
+
+func (c *Client) at(commit string) *Client {
+	return &Client{
+		Name: c.Name, program: c.program, probe: c.probe, debian: c.debian, install: c.install,
+		commit: commit,
+	}
+}
+
 // Install builds the package from the files that Git does not ignore, and installs it for the
 // programs in dir.
 func (c *Client) Install(dir string) error {
@@ -50,10 +64,14 @@ func (c *Client) Install(dir string) error {
 	if err != nil {
 		return err
 	}
-	const copySource = `mkdir -p "$2/source" && cd "$1"
-		git ls-files --cached --others --exclude-standard | tar -cf - -T - | tar -C "$2/source" -xf -
-		cd "$2"`
-	script := copySource + "\n" + c.install + "\nrm -r source"
+	archive := "git ls-files --cached --others --exclude-standard | tar -cf - -T -"
+	if c.commit != "" {
+		archive = "git archive " + c.commit
+	}
+	script := `mkdir -p "$2/source" && cd "$1"
+		` + archive + ` | tar -C "$2/source" -xf -
+		cd "$2"
+		` + c.install + "\nrm -r source"
 	if dir, err = filepath.Abs(dir); err != nil {
 		return err
 	}
@@ -71,6 +89,9 @@ func (c *Client) Need(tb testing.TB) {
 	if err := exec.Command("sh", "-c", c.probe).Run(); err != nil {
 		harness.Missing(tb, "%s: %v (Debian: apt-get install %s)", c.probe, err, c.debian)
 	}
+	if c.commit != "" {
+		needHistory(tb)
+	}
 	c.once.Do(func() {
 		c.dir, c.err = os.MkdirTemp("", "chronos-client-") //nolint:usetesting // outlives the test
 		if c.err == nil {
@@ -79,6 +100,13 @@ func (c *Client) Need(tb testing.TB) {
 	})
 	if c.err != nil {
 		tb.Fatal(c.err)
+	}
+}
+
+func needHistory(tb testing.TB) {
+	tb.Helper()
+	if err := exec.Command("git", "cat-file", "-e", releasedCommit).Run(); err != nil {
+		harness.Skip(tb, "this needs Git and a clone with its full history: %v", err)
 	}
 }
 
@@ -103,4 +131,9 @@ func (c *Client) Command(
 }
 
 // Remove deletes what Need has installed.
-func Remove() error { return errors.Join(os.RemoveAll(Node.dir), os.RemoveAll(Python.dir)) }
+func Remove() (err error) {
+	for current, old := range released {
+		err = errors.Join(err, os.RemoveAll(current.dir), os.RemoveAll(old.dir))
+	}
+	return err
+}
