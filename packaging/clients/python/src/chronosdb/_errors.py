@@ -62,6 +62,12 @@ class RunFailed(Exception):
         return f"the run {what}: {self.error}" if self.error else f"the run {what}"
 
 
+def _cause_of(end: RunFailed) -> str:
+    if end.state == "failed":
+        return end.error
+    return f"it was {end.state}: {end.error}".removesuffix(": ")
+
+
 class ChildError(Exception):
     """Some children have not completed. `results` has each child's result or its `RunFailed`."""
 
@@ -71,7 +77,9 @@ class ChildError(Exception):
 
     def __str__(self) -> str:
         failed = [
-            f"item {i}: {one}" for i, one in enumerate(self.results) if isinstance(one, RunFailed)
+            f"item {i}: {_cause_of(one)}"
+            for i, one in enumerate(self.results)
+            if isinstance(one, RunFailed)
         ]
         count = f"{len(failed)} of {len(self.results)} children of {self.name!r}"
         return "; ".join([f"{count} have not completed", *failed[:1]])
