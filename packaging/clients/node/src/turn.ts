@@ -69,6 +69,8 @@ class Turn {
     journal.job.onStop = () => (this.#attempts.stop(), round.wake());
     await round.play(() => this.#workflow.fn(runOf(round) as Run<never>));
     if (journal.isCancelled) round.undos.waive();
+    // Only its failure tells a corrected function that a step began.
+    if (journal.isCancelled && journal.isAbandoned) journal.takeTimers();
     if (journal.isAbandoned || journal.job.stopped) return undefined;
     if (round.isUnwound && round.isSuspended) return round.suspension();
     if (round.isUnwound || history.end) return this.#undoAndEnd(round, history.end ?? CANCELLED);

@@ -81,6 +81,8 @@ class _Turn:
         yield from round.close()
         if journal.is_cancelled:
             round.undos.waive()
+        if journal.is_cancelled and journal.is_abandoned:
+            journal.take_timers()  # Only its failure tells a corrected function that a step began.
         if journal.is_abandoned:
             return None
         if journal.job.stop_reason:
