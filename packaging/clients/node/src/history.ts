@@ -89,6 +89,11 @@ export class Call {
     return this.isWaiting && this.kind === 'step';
   }
 
+  /** Tells whether the call may have had an effect. A child has effects like a step. */
+  get hasActed(): boolean {
+    return this.started > 0 || (this.kind === 'step' && this.hasBegun);
+  }
+
   get hasOpenChildren(): boolean {
     return this.started > 0 && Object.keys(this.children).length < this.started;
   }
@@ -128,7 +133,7 @@ export class History {
   consumed = new Map<number, Value>();
   /** The unconsumed ones by name, with the oldest last. */
   readonly #signals: Map<string, Value[]>;
-  /** With the sequences of their first values, and the oldest last. */
+  /** Steps and maps with the sequences of their first values, and the oldest last. */
   #steps: { first: number; call: Call }[] = [];
 
   constructor(run: ReceivedRun, version: number) {
@@ -144,7 +149,7 @@ export class History {
         const call = this.call(value.call!, name!);
         const wasNew = call.isNew;
         call.load(value);
-        if (wasNew && !call.isNew && call.kind === 'step')
+        if (wasNew && !call.isNew && (call.kind === 'step' || call.kind === 'map'))
           this.#steps.push({ first: sequence, call });
         const found = kind === 'outcome' ? (data as Outcome).signal : undefined;
         if (found === undefined) continue;
@@ -183,12 +188,14 @@ export class History {
     return (this.#steps.at(-1)?.first ?? Infinity) < sequence;
   }
 
-  /** Returns a step that shows that the replay may not have declared the right undos. */
+  /** Returns a step or a map that shows that the replay may lack the right undos. */
   missedStep(): Call | undefined {
     if (!this.lacksStepBefore(Infinity)) return undefined;
     const isShort = this.#hasMissedLastCall();
+    // A map stores its undos only when it is joined.
+    const hasUndos = (step: Call) => step.isUndo || (step.kind === 'map' && !step.outcome);
     // A step after the cancellation may be the refund in a handler of 0.7.0.
-    const counts = (step: Call) => isShort || step.isUndo || step.last > this.cancelledAt;
+    const counts = (step: Call) => isShort || hasUndos(step) || step.last > this.cancelledAt;
     return this.#steps.findLast(({ call }) => !call.isReached && counts(call))?.call;
   }
 

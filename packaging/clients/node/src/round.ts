@@ -135,7 +135,7 @@ export class Round {
   /** Keeps a stop from skipping a refund in a handler in silence. */
   async #probeHandlers(): Promise<void> {
     if (this.undos.areUsed || this.history.end) return;
-    if (!this.history.calls.values().some((call) => call.kind === 'step' && call.hasBegun)) return;
+    if (!this.history.calls.values().some((call) => call.hasActed)) return;
     this.#isProbing = true;
     for (const reject of this.#stopped) reject(new Stopped('the run is cancelled'));
     const [{ journal }, endsAt] = [this, now() + HANDLERS_MS];

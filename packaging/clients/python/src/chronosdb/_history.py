@@ -42,6 +42,11 @@ class Call:
     def is_undo(self) -> bool:
         return self.is_waiting and self.kind == "step"
 
+    @property
+    def has_acted(self) -> bool:
+        """Tells whether the call may have had an effect. A child has effects like a step."""
+        return self.started > 0 or (self.kind == "step" and self.has_begun)
+
     def load(self, value: Json) -> None:
         kind, data, index = value["kind"], value["data"], value.get("index", 0)
         if kind == "outcome":
@@ -88,7 +93,7 @@ class History:
                 call = self.call(value["call"], name)
                 was_new = call.is_new
                 call.load(value)
-                if was_new and not call.is_new and call.kind == "step":
+                if was_new and not call.is_new and call.kind in ("step", "map"):
                     self._steps.append((value["sequence"], call))
                 if kind == "outcome" and (found := value["data"].get("signal")) is not None:
                     self.consumed[found] = signals.pop(found)
@@ -101,7 +106,7 @@ class History:
         self.end = None
         self.calls: dict[tuple[str, str], Call] = {}
         self.consumed: dict[int, Json] = {}  # signals, by sequence
-        self._steps: deque[tuple[int, Call]] = deque()  # with the sequences of their first values
+        self._steps: deque[tuple[int, Call]] = deque()  # and maps, with their first sequences
 
     def restart(self, data: object, version: int) -> None:
         self._begin(data, self.round + 1, version)
@@ -126,13 +131,15 @@ class History:
         return next((one for one in self.calls.values() if len(one.children) < one.started), None)
 
     def missed_step(self) -> Call | None:
-        """Returns a step that shows that the replay may not have declared the right undos."""
+        """Returns a step or a map that shows that the replay may lack the right undos."""
         if not self.lacks_step_before(math.inf):
             return None
         is_short = self._has_missed_last_call()
         for _, step in self._steps:
+            # A map stores its undos only when it is joined.
+            has_undos = step.is_undo or (step.kind == "map" and step.outcome is None)
             # A step after the cancellation may be the refund in a handler of 0.7.0.
-            if not step.is_reached and (is_short or step.is_undo or step.last > self.cancelled_at):
+            if not step.is_reached and (is_short or has_undos or step.last > self.cancelled_at):
                 return step
         return None
 

@@ -132,7 +132,7 @@ class Round:
         is_stopped = self.is_unwound and not self.is_suspended and self.history.end is None
         if not is_stopped or self.undos.are_used or sys.exception() is None:
             return
-        if any(one.kind == "step" and one.has_begun for one in list(self.history.calls.values())):
+        if any(one.has_acted for one in list(self.history.calls.values())):
             cause = f"the run is cancelled, so {title_of(kind, name)} in a handler cannot run"
             advice = "declare an undo, or call run.keep() if nothing needs one, and retry the run"
             self.journal.abandon(Stall(f"{cause}; {advice}"))
