@@ -213,8 +213,8 @@ var table = []step{
 		commands:  []command{test("integration/ids", run(`^Test(Real|Libraries$)`))},
 	},
 	suite("runs", step{
-		tier:      nightly,
-		startedBy: `integration/support/runoracle/|timer/(run/|.*facts)|replication/partition/runs|groups/queues/runs|cmd/chronos/server/httpapi/runs`,
+		tier: nightly, reads: libraries,
+		startedBy: `integration/support/run(oracle|load)/|timer/(run/|.*facts)|replication/partition/runs|groups/queues/runs|cmd/chronos/server/httpapi/runs`,
 	}),
 	suite("reassignment", step{
 		tier:      nightly,
