@@ -119,6 +119,34 @@ func TestAnUnfinishedRestoreAcceptsOnlyStops(t *testing.T) {
 	n.wantWakeUps(2)
 }
 
+func TestRunsStandStillUntilTheClockIsTrustedAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		step time.Duration
+		cure func(n *guardedNode)
+	}{
+		"ahead, and corrected": {time.Hour, func(n *guardedNode) { n.stepClock(-time.Hour) }},
+		"ahead, and accepted":  {time.Hour, func(n *guardedNode) { n.AcceptClock() }},
+		"back, and corrected":  {-time.Hour, func(n *guardedNode) { n.stepClock(time.Hour) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := startGuarded(t)
+			n.createFlows()
+			n.startRuns("a")
+			n.stepClock(c.step)
+			n.idle()
+			cancel := run.Request{Op: run.OpCancel, ID: "a"}
+			err := n.doRuns(t.Context(), n.RunUntilIdle, []run.Request{cancel})
+			if !errors.Is(err, partition.ErrNotEnoughReplicas) || !n.part().Runs().StandStill() {
+				t.Fatalf("the runs go on, and a cancellation gets %v", err)
+			}
+			c.cure(n)
+			n.wantWakeUps(0)
+			n.changeRuns(cancel)
+			n.wantWakeUps(1)
+		})
+	}
+}
+
 func TestRemovedRunsFreeAFullDisk(t *testing.T) {
 	const exports = 40
 	export := func(op run.Op, i int) run.Request { return run.Request{Op: op, ID: fmt.Sprint("export-", i)} }

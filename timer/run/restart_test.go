@@ -46,6 +46,7 @@ func (h *home) summary(id string) string {
 func (h *home) sweep() {
 	expired, err := Expired(h, 0, h.Now)
 	h.must(err)
+	equal(h, "a full disk accepts the sweep", AreStops(expired), true)
 	h.do(expired...)
 }
 

@@ -6,8 +6,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// A stop is a request that only cancels, terminates or forgets a run. It begins no work, and stores
-// little, so it is accepted while the runs stand still for a restore or a full disk.
+// A stop is a request that only cancels, terminates or forgets a run, or forgets a consumed key. It
+// begins no work, and stores little, so it is accepted while the runs stand still for a restore or
+// a full disk.
 
 // AreStops reports whether all requests are stops.
 func AreStops(requests []Request) bool {
@@ -26,6 +27,6 @@ func IsStop(rec batch.Record) bool {
 }
 
 func (r *Request) isStop() bool {
-	onlyForgets := r.Op == OpSweep && r.At == math.MinInt64 // See Expired.
+	onlyForgets := r.Op == OpSweep && (r.Key != "" || r.At == math.MinInt64) // See Expired.
 	return r.Op == OpCancel || r.Op == OpTerminate || r.Op == OpDelete || onlyForgets
 }
