@@ -103,7 +103,11 @@ func (x *decision) apply(d *draft, r *Request) Result {
 		if d.State != Open || d.Turn != r.Turn {
 			return Result{Outcome: Lost}
 		}
-		x.stall(d, r.Reason)
+		if d.isCancellationUntold { // It would also have resumed the run a moment later.
+			x.resume(d)
+		} else {
+			x.stall(d, r.Reason)
+		}
 		return done
 	case OpSweep:
 		if r.Key != "" {
@@ -240,7 +244,7 @@ func (x *decision) cancel(d *draft, reason string) {
 	cancellation := Label{Kind: KindCancellation}
 	x.awaitStart(d)
 	x.add(d, Value{Label: cancellation, Data: quote(reason)})
-	d.IsCancelled, d.IsDelayed = true, false
+	d.IsCancelled, d.IsDelayed, d.isCancellationUntold = true, false, d.State == Open
 	if d.State == Stalled && !d.isOverfull() {
 		x.resume(d)
 	}

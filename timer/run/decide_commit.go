@@ -25,6 +25,8 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 	x.touch(d)
 	if c.Failure != "" { // It must not store a version, because the worker may lack the workflow.
 		d.Reason = fmt.Sprintf("%s%.*s", turnFailed, failureRunesMax, c.Failure)
+		// This response comes too late for the worker's decision, so only its job can have told it.
+		d.isCancellationUntold = d.isCancellationUntold && c.Inputs != d.Inputs
 		return Result{Outcome: Done, Revision: d.Revision, IsCancelled: d.IsCancelled}
 	}
 	if strings.HasPrefix(d.Reason, turnFailed) {
@@ -56,6 +58,7 @@ func (x *decision) commit(d *draft, c *Commit) Result {
 // committed stalls a run that a stored commit of a turn has filled, and returns the result.
 func (x *decision) committed(d *draft, turn Stamp) Result {
 	r := done
+	d.isCancellationUntold = false
 	if d.State == Open && d.isOverfull() {
 		x.stallIfOverfull(d, d.added[len(d.added)-1].Label)
 		r = d.answer(Full, "is stalled: %s", d.Reason)

@@ -157,6 +157,7 @@ func (v *Value) size() int64 { return int64(len(v.Name) + len(v.Key) + len(v.Dat
 func (x *decision) setTurn(d *draft, due UnixMs) {
 	x.touch(d)
 	d.Due, d.Turn, d.Revision, d.IsDelayed = max(due, x.Now), x.Stamp, x.Stamp, false
+	d.isCancellationUntold = false // The job has it.
 	if due == entry.Never {
 		d.Turn = Stamp{}
 	}

@@ -213,7 +213,7 @@ func (h *Head) encode() []byte {
 	if h.IsCancelled {
 		flags |= flagCancelled
 	}
-	if h.IsDelayed {
+	if h.IsDelayed || h.isCancellationUntold { // Version 0.7.0 would refuse a third flag.
 		flags |= flagDelayed
 	}
 	p := append(make([]byte, 0, 96), formatVersion, byte(slices.Index(States[:], h.State)), flags)
@@ -243,7 +243,8 @@ func decodeHead(id string, value []byte) (Head, error) {
 	d.Require(version == formatVersion || version == restartedVersion)
 	h := Head{ID: id, State: readCode(&d, States[:])}
 	flags := d.Unsigned(flagCancelled | flagDelayed)
-	h.IsCancelled, h.IsDelayed = flags&flagCancelled != 0, flags&flagDelayed != 0
+	h.IsCancelled, h.IsDelayed = flags&flagCancelled != 0, flags == flagDelayed
+	h.isCancellationUntold = flags == flagCancelled|flagDelayed
 	h.Version, h.Index, h.OpenChildren = read32(&d), read32(&d), read32(&d)
 	h.Inputs, h.Count = read64(&d), read32(&d)
 	signed, stamps, texts := h.fields()

@@ -76,3 +76,53 @@ func TestOnlyAFailedTurnBlocksARun(t *testing.T) {
 	h.do(h.commit("blocked", restart("")))
 	equal(h, "blocked runs after a commit", blocked(), "")
 }
+
+func TestStallYieldsToAnUntoldCancellation(t *testing.T) {
+	for history, want := range map[string]State{
+		"job commit cancel failure":         Open,
+		"job commit failure cancel":         Open,
+		"job cancel":                        Open, // Its workers have died.
+		"job restart cancel signal failure": Open,
+		"job commit failure":                Stalled,
+		"job signal failure":                Stalled,
+		"job cancel commit failure":         Stalled,
+		"job cancel restart":                Stalled,
+		"cancel job failure":                Stalled,
+		"job cancel failure job failure":    Stalled,
+		"job suspend cancel job":            Stalled,
+	} {
+		t.Run(history, func(t *testing.T) {
+			h := newHome(t) // Its clock stands still.
+			h.do(start("a"))
+			commits := map[string]Commit{
+				"commit": {}, "failure": {Failure: "down"}, "restart": restart(""), "suspend": sleep("s", 100),
+			}
+			var job Head
+			for event := range strings.FieldsSeq(history) {
+				switch event {
+				case "job":
+					job = h.head("a")
+				case "cancel":
+					h.want(Done, op(OpCancel, "a"))
+				case "signal":
+					h.want(Done, signal("a", "k"))
+				default:
+					r := h.commit("a", commits[event])
+					r.Commit.Inputs = job.Inputs
+					h.want(Done, r)
+				}
+			}
+			const flagsOfRelease = 0b11
+			equal(h, "unknown flags", h.facts[HeadKey("a")][2]&^flagsOfRelease, 0)
+			stall := Request{Op: OpStall, ID: "a", Turn: h.head("a").Turn}
+			h.want(Done, stall)
+			h.want(Lost, stall)
+			equal(h, "the state", h.head("a").State, want)
+			if want == Open {
+				equal(h, "the due time", h.head("a").Due, h.Now)
+				h.want(Done, Request{Op: OpStall, ID: "a", Turn: h.head("a").Turn})
+				equal(h, "the state after the next stall", h.head("a").State, Stalled)
+			}
+		})
+	}
+}

@@ -16,7 +16,8 @@ const (
 	OpTerminate Op = "terminate"
 	OpDelete    Op = "delete"
 	OpCommit    Op = "commit"
-	// OpStall says that the job of Turn has failed for good.
+	// OpStall says that the job of Turn has failed for good. If its worker may have missed the
+	// cancellation, the run gets a new turn instead.
 	OpStall Op = "stall"
 	// OpSweep says that no job is left of the wake-ups that were due before At. It also forgets an
 	// expired run, like every other request. With a Key, it forgets that consumed key instead, if it

@@ -89,6 +89,9 @@ type Head struct {
 	Round   int64 `json:"round,omitempty"`
 	dropped int64
 	shelves shelves
+	// isCancellationUntold means that the cancellation has come during the present turn, and that no
+	// worker is known to have learned of it. It excludes IsDelayed.
+	isCancellationUntold bool
 }
 
 // StateAt returns the state that users see.
