@@ -283,6 +283,7 @@ func (c *Call) Finish(ctx context.Context) ([]Outcome, error) {
 	for i := range c.outcomes {
 		for _, q := range []*queue{c.outcomes[i].acked.queue, c.outcomes[i].acquired.queue} {
 			if q != nil {
+				q.writeFrom = 0
 				g.reconcileLocked(q, at)
 			}
 		}

@@ -95,6 +95,39 @@ func TestASettlementReachesOnlyItsOwnAttempt(t *testing.T) {
 	})
 }
 
+func TestTheAcceptanceOfATurnWaitsForAnotherWrite(t *testing.T) {
+	withHarness(t, defaults(), func(w *harness) {
+		p := w.parts[0]
+		p.deliver(keyed("---")...)
+		endTurn := func(lease ledger.Owner, offset batch.Offset) {
+			accept := []dispatch.Settlement{{Lease: lease, Offset: offset, Type: ledger.Accept}}
+			if err := w.run(func() error { return p.leader.d.NoteCommits(t.Context(), groupID, p.key, accept) }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantStored := func(when string, want int64) {
+			if got := w.progress(p).Totals.Accepted; got != want {
+				t.Errorf("%s, %d acceptances are stored, want %d", when, got, want)
+			}
+		}
+		endTurn(w.lease(1, "0-0:1"), 0)
+		wantStored("at once", 0)
+		began := time.Now()
+		second := w.lease(1, "1-1:1")
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the acquisition has waited %v", waited)
+		}
+		wantStored("with the next acquisition", 1)
+		endTurn(second, 1)
+		w.advance(100 * time.Millisecond)
+		wantStored("without one", 2)
+		third := w.lease(1, "2-2:1")
+		w.policy.Concurrency = 1
+		endTurn(third, 2)
+		wantStored("under a limit", 3)
+	})
+}
+
 func TestALeaseThatIsGivenUpCostsNoAttempt(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		w.lease(1, "")

@@ -63,6 +63,8 @@ type queue struct {
 	// serial is the serial number of the last change collected from the ledger. durableSerial is that
 	// of the last change that the coordinator has stored.
 	serial, durableSerial uint64
+	// Before writeFrom, the ledger's changes cause no write, unless a response waits for them.
+	writeFrom time.Duration
 	// starts counts the acquisitions that the coordinator has not checked against the group's limits.
 	// refusedSerial is the last change whose acquisitions it has refused.
 	starts        int
@@ -238,7 +240,9 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 		g.d.namesBytes.Add(l.NamesBytes() - q.namesBytes)
 		q.bytes, q.namesBytes = l.Bytes(), l.NamesBytes()
 		g.reportLocked(q, at)
-		if l.IsDirty() {
+		if l.IsDirty() && at.Running < q.writeFrom {
+			g.setTimerLocked(q, at, q.writeFrom-at.Running)
+		} else if l.IsDirty() {
 			g.scheduleWriteLocked(q)
 		}
 		if l.HasDead() && !q.isDeadLettering && (len(q.sessions) > 0 || !q.deadLettersStalled) {

@@ -75,15 +75,28 @@ func (d *Dispatcher) Holds(
 	return isHeld, err
 }
 
-// RestartTimeLimits starts the time limits of the records again that their leases still have. It
-// stores nothing, because a new leader counts afresh anyway.
-func (d *Dispatcher) RestartTimeLimits(
+// lateAcceptanceMax is how long an acceptance of NoteCommits may wait for another change.
+const lateAcceptanceMax = 50 * time.Millisecond
+
+// NoteCommits follows the commits of runs. It accepts the jobs with that type, and starts the time
+// limits of the others again. It waits for no write, because an acceptance that is lost only brings
+// back the job of an ended turn, and a new leader counts the time afresh anyway.
+func (d *Dispatcher) NoteCommits(
 	ctx context.Context, groupID string, p share.Partition, all []Settlement,
 ) error {
-	return d.withQueue(ctx, groupID, p, func(_ *group, q *queue) error {
-		at := d.now()
+	return d.withQueue(ctx, groupID, p, func(g *group, q *queue) error {
+		at, wasClean := d.now(), !q.ledger.IsDirty()
 		for i := range all {
-			q.ledger.RestartTimeLimit(all[i].Lease, all[i].Offset, at)
+			if all[i].Type == ledger.Accept {
+				g.settleLocked(q, &all[i], at)
+				q.wake()
+			} else {
+				q.ledger.RestartTimeLimit(all[i].Lease, all[i].Offset, at)
+			}
+		}
+		// Under a limit of the group, other jobs may wait until the coordinator has the acceptance.
+		if policy := d.o.Host.Policy(g.id); wasClean && q.ledger.IsDirty() && !policy.IsActive() {
+			q.writeFrom = at.Running + lateAcceptanceMax
 		}
 		return nil
 	})

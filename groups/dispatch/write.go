@@ -93,7 +93,7 @@ func (g *group) collect() *exchange {
 			// A change whose Serial stays 0 stores nothing and only checks the fencing token.
 			c := share.Change{Partition: q.partition, FencingToken: q.token}
 			if q.ledger.IsDirty() || q.needsSnapshot {
-				q.serial++
+				q.serial, q.writeFrom = q.serial+1, 0
 				if q.ledger.IsBackedUp() {
 					q.wake()
 				}

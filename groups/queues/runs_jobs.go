@@ -144,7 +144,7 @@ func (n *Node) handleCommits(
 		return nil, err
 	}
 	results := make([]run.Result, len(q.Q))
-	var accepted, running []dispatch.Settlement
+	var committed []dispatch.Settlement
 	for i := range results {
 		results[i] = run.Result{Outcome: run.Lost, Detail: "the job's lock has ended"}
 		if isHeld[i] {
@@ -152,24 +152,17 @@ func (n *Node) handleCommits(
 		}
 		if results[i].EndsTurn {
 			locks[i].Type = ledger.Accept
-			accepted = append(accepted, locks[i])
-		} else if results[i].Outcome == run.Done {
-			running = append(running, locks[i])
+		}
+		if results[i].EndsTurn || results[i].Outcome == run.Done {
+			committed = append(committed, locks[i])
 		}
 	}
-	if len(running) > 0 { // A failure means that the group's state is loaded again, with new limits.
-		_ = n.Dispatcher.RestartTimeLimits(ctx, p.Topic(), q.Home, running)
+	// After a failure the group's state is loaded again. The time limits then begin anew, and the jobs
+	// of ended turns return, and are accepted unseen.
+	if len(committed) > 0 {
+		_ = n.Dispatcher.NoteCommits(ctx, p.Topic(), q.Home, committed)
 	}
-	n.acceptLater(p.Topic(), q.Home, accepted)
 	return results, nil
-}
-
-// acceptLater finishes the jobs of ended turns. If that fails, they return, and are accepted
-// unseen. The group's limit on locks bounds the goroutines.
-func (n *Node) acceptLater(group string, home share.Partition, jobs []dispatch.Settlement) {
-	if tasks := n.keeper.tasks; len(jobs) > 0 {
-		tasks.Go(func() { _, _, _ = n.Dispatcher.Settle(tasks.Context(), group, home, jobs) })
-	}
 }
 
 // stallRuns implements dispatch.Options.Stall.
