@@ -61,18 +61,18 @@ func uniqueData(rng *rand.Rand) string {
 }
 
 // attemptsOf returns the index of a step's next failure, and the number of that attempt.
+// A stall gives fresh attempts to all steps.
 func attemptsOf(r *runoracle.Run, name string) (index, attempt int) {
-	for index, attempt = 1, 1; ; index++ {
-		failure := r.FindAt("failure", name, index)
-		switch {
-		case failure == nil:
-			return index, attempt
-		case failure.Field("stalled") != nil:
+	index, attempt = 1, 1
+	for _, failure := range r.All("failure") {
+		if failure.Name == name {
+			index, attempt = index+1, attempt+1
+		}
+		if failure.Field("stalled") != nil {
 			attempt = 1
-		default:
-			attempt++
 		}
 	}
+	return index, attempt
 }
 
 // isMischievous is false once the clients have stopped, so that the runs come to rest. Steps

@@ -63,10 +63,9 @@ function overdue({ rules }: Running): TimeoutError {
   return new TimeoutError(`the attempt has exceeded its time limit of ${rules.timeoutMs / 1000} s`);
 }
 
-/** Counts the failed attempts since the step has last stalled its run. */
-function usedBy({ failures }: Call): number {
-  const recent = failures.slice(failures.findLastIndex((failure) => failure.stalled) + 1);
-  return recent.filter((failure) => !failure.deferred).length;
+/** Counts the failed attempts since any step has last stalled the run. */
+function usedBy({ failures, forgiven }: Call): number {
+  return failures.slice(forgiven).filter((failure) => !failure.deferred).length;
 }
 
 export class Attempts implements Stepping {
@@ -115,8 +114,9 @@ export class Attempts implements Stepping {
 
   /** Tells whether the step's backoff is over. If not, the suspension gets its timer. */
   isDue(call: Call, rules: Rules): boolean {
-    if (call.failures.length === 0 || call.failures.at(-1)!.stalled) return true;
-    return this.#journal.hasPassed(call, call.failures.length, rules.backoffMs(usedBy(call)));
+    const { failures, forgiven, deadlines } = call;
+    if (failures.length === forgiven && deadlines[forgiven] === undefined) return true;
+    return this.#journal.hasPassed(call, failures.length, rules.backoffMs(usedBy(call)));
   }
 
   /** Makes one attempt, and gives the journal its outcome or its failure. */

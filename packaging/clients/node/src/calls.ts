@@ -46,8 +46,8 @@ export function runOf(round: Round): Run {
     step: (name, fn, options = {}) =>
       round.call('step', name, (call) => step(round, call, fn, options)),
     sleep: (name, duration) => round.call('sleep', name, (call) => sleep(round, call, duration)),
-    wait: (name, signals, options = {}) =>
-      round.call('wait', name, (call) => wait(round, call, signals, options)),
+    wait: (name: string, signals: string | readonly string[], options = {}) =>
+      round.call<never>('wait', name, (call) => wait(round, call, signals, options)),
     map: (name, child, items, options = {}) =>
       round.call('map', name, (call) => join(round, call, child, items, options)),
     call: (name, child, item, options = {}) =>

@@ -69,6 +69,8 @@ export class Call {
   /** The sequence of its latest value. */
   last = -1;
   readonly failures: Failure[] = [];
+  /** The failures up to the run's latest stall, which use no attempt. */
+  forgiven = 0;
   /** The step's last failure, until it is decided what follows. */
   held?: Failure | undefined;
   readonly deadlines: number[] = [];
@@ -139,6 +141,7 @@ export class History {
   constructor(run: ReceivedRun, version: number) {
     [this.round, this.version] = [run.round ?? 0, run.version || version];
     const signals = new Map<number, Value>();
+    const failing: Call[] = []; // since the latest stall
     for (const value of run.values) {
       const { kind, name, data, sequence } = value;
       if (kind === 'data') this.data = data;
@@ -151,6 +154,10 @@ export class History {
         call.load(value);
         if (wasNew && !call.isNew && (call.kind === 'step' || call.kind === 'map'))
           this.#steps.push({ first: sequence, call });
+        if (kind === 'failure') failing.push(call);
+        if (kind === 'failure' && (data as Failure).stalled) {
+          for (const step of failing.splice(0)) step.forgiven = step.failures.length;
+        }
         const found = kind === 'outcome' ? (data as Outcome).signal : undefined;
         if (found === undefined) continue;
         this.consumed.set(found, signals.get(found)!);

@@ -91,7 +91,9 @@ export class Journal {
     const value = stalls
       ? valueOf(call, 'failure', json, call.failures.length + (unsent ? 0 : 1))
       : valueOf(call, 'outcome', json, call.outcomes);
-    if (unsent) Object.assign(unsent, value);
+    // A mark must follow the failures of the other steps.
+    if (unsent && stalls) this.#unsent = this.#unsent.filter((other) => other !== unsent);
+    if (unsent && !stalls) Object.assign(unsent, value);
     else this.#unsent.push(value);
     this.#held.delete(call);
     call.held = undefined;

@@ -193,7 +193,7 @@ export class Round {
       throw new InvalidError(`${titleOf(kind, name)} is inside a step; calls do not nest`);
     }
     if (this.#isProbing && kind !== 'keep' && kind !== 'restart') {
-      const cause = `the run is cancelled, so ${titleOf(kind, name)} in a handler cannot run`;
+      const cause = `the run is cancelled, so ${titleOf(kind, name)} in catch or finally cannot run`;
       const advice = 'declare an undo, or call run.keep() if nothing needs one, and retry the run';
       this.#refuse(new Stall(`${cause}; ${advice}`));
     }
@@ -241,8 +241,11 @@ export class Round {
     this.undos.store();
     if (!call.isNew) return undefined;
     if (this.#isLate) {
-      const cause = `${call} came while a step ran; give that step a timeout`;
-      this.journal.log(`run ${this.journal.run.id} is replayed, because ${cause}`);
+      this.journal.log(
+        `run ${this.journal.run.id} is replayed before ${call}, because its function has awaited ` +
+          'something that is no call, such as a timer, while a step ran; move that into a step, ' +
+          "and limit a step's time only with its option timeout",
+      );
       return this.suspend(call);
     }
     if (this.#raised.length === 0) return undefined;

@@ -6,7 +6,7 @@ import { ChronosError, ConfigError, InvalidError, checkNames } from './errors.js
 import { type Duration, durationMs, durationText } from './record.js';
 import { type ClientOptions, Transport, directUrls } from './transport.js';
 import { checkNextTick, clearTimeout, setTimeout } from './waiting.js';
-import type { Workflows } from './workflows.js';
+import { DRAIN_TO_END, type Workflows } from './workflows.js';
 
 const { execFile, spawn } = process.getBuiltinModule('node:child_process');
 const { createInterface } = process.getBuiltinModule('node:readline');
@@ -18,7 +18,7 @@ export interface ServerOptions extends Pick<ClientOptions, 'logger'> {
   args?: readonly string[] | undefined;
 }
 
-export interface TestServer {
+export interface TestServer extends AsyncDisposable {
   readonly client: Client;
   /** The URL for another `Client`. */
   readonly url: string;
@@ -26,7 +26,8 @@ export interface TestServer {
   readonly bootstrap: string;
   /**
    * Moves the server's clock forward. The jobs that were due meanwhile are then ready. With `drain`,
-   * it drains that workflow queue first, at each due time on the way, and at the end.
+   * it drains that workflow queue first, at each due time on the way, and at the end. Only then does
+   * it throw the first unexpected exception of a step.
    */
   advance(by: Duration, options?: { drain?: Workflows | undefined }): Promise<void>;
   /** Returns the server's time, from which a test must compute due times. */
@@ -36,7 +37,7 @@ export interface TestServer {
    * creates the table if that is missing, so call it before the first `add` with `tx` too.
    */
   forwardOutbox(databaseUrl: string): Promise<void>;
-  /** Stops the server, which deletes its data. */
+  /** Stops the server, which deletes its data. `await using` does that too. */
   close(): Promise<void>;
 }
 
@@ -78,6 +79,11 @@ export async function startServer(options: ServerOptions = {}): Promise<TestServ
   directUrls.add(url);
   void exited.then(() => directUrls.delete(url));
   const transport = new Transport([url], { logger });
+  async function close(): Promise<void> {
+    for (const handle of handles) handle.ref();
+    server.kill();
+    await exited;
+  }
   return {
     client: new Client(url, { logger }),
     url,
@@ -101,11 +107,8 @@ export async function startServer(options: ServerOptions = {}): Promise<TestServ
         });
       });
     },
-    async close() {
-      for (const handle of handles) handle.ref();
-      server.kill();
-      await exited;
-    },
+    close,
+    [Symbol.asyncDispose]: close,
   };
 }
 
@@ -121,7 +124,7 @@ async function advance(transport: Transport, by: Duration): Promise<void> {
 
 async function advanceDraining(transport: Transport, ms: number, queue: Workflows): Promise<void> {
   const path = `schedules?topic=${encodeURIComponent(queue.name)}&order=due&limit=1`;
-  await queue.drain();
+  let failure = (await queue[DRAIN_TO_END]()).stepFailure;
   // The clock also runs by itself, so only the jumps count. They reach a deadline that is `ms` away.
   for (let leftMs = ms; leftMs > 0;) {
     const { schedules } = await transport.call<{ schedules: { due_ms: number }[] }>({ path });
@@ -129,11 +132,15 @@ async function advanceDraining(transport: Transport, ms: number, queue: Workflow
     const jumpMs = Math.min(Math.max(untilMs, 1), leftMs);
     await advance(transport, jumpMs);
     leftMs -= jumpMs;
+    const { count, stepFailure } = await queue[DRAIN_TO_END]();
+    failure ??= stepFailure;
     // An overdue record that gives no turn is paused, and would hold the clock back.
-    if ((await queue.drain()) === 0 && untilMs < -STUCK_RECORD_MS && leftMs > 0) {
-      return advance(transport, leftMs);
+    if (count === 0 && untilMs < -STUCK_RECORD_MS && leftMs > 0) {
+      await advance(transport, leftMs);
+      break;
     }
   }
+  if (failure) throw failure.error;
 }
 
 /** Reads the server's log until it names the ports. */

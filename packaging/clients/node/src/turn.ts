@@ -30,7 +30,8 @@ export async function play(
     : `this worker lacks the workflow ${name}; pass it to workflows()`;
   if (!reason?.endsWith(text)) {
     log(`run ${id} is left to another worker: ${text}`);
-    await new Journal(job, 0, commits, log).commit(lastOf('failure', JSON.stringify(text)));
+    const failure = JSON.stringify(`the run is left to another worker: ${text}`);
+    await new Journal(job, 0, commits, log).commit(lastOf('failure', failure));
   }
   throw new Lacking(text);
 }
@@ -96,6 +97,7 @@ class Turn {
 
   async #stall(step: Call): Promise<Last> {
     const [journal, stall] = [this.#journal, stallOf(step, step.held!)];
+    journal.takeTimers(); // The other steps' failures are attempts too.
     this.#decideAll(true);
     await journal.commit();
     // The next turn stops at this step.

@@ -73,6 +73,22 @@ export async function drain(
   handlings: readonly Handling[],
   options: WorkerOptions,
 ): Promise<number> {
+  const { count, stepFailure } = await drainToEnd(transport, handlings, options);
+  if (stepFailure) throw stepFailure.error;
+  return count;
+}
+
+export interface Drained {
+  count: number;
+  stepFailure: { error: unknown } | undefined;
+}
+
+/** Is `drain`, but returns the first unexpected exception of a step. */
+export async function drainToEnd(
+  transport: Transport,
+  handlings: readonly Handling[],
+  options: WorkerOptions,
+): Promise<Drained> {
   const runners = runnersOf(transport, handlings, options);
   let count = 0;
   try {
@@ -81,9 +97,7 @@ export async function drain(
       before = count;
       for (const runner of runners) count += await runner.runNext();
     }
-    const failure = runners.find((runner) => runner.stepFailure)?.stepFailure;
-    if (failure) throw failure.error;
-    return count;
+    return { count, stepFailure: runners.find((runner) => runner.stepFailure)?.stepFailure };
   } finally {
     await allOf(runners.map((runner) => runner.finish()));
   }

@@ -78,7 +78,13 @@ export interface Run<T = unknown> {
     options?: StepOptions<NoInfer<Stored<Awaited<R>>>>,
   ): Promise<Stored<Awaited<R>>>;
   sleep(name: string, duration: Duration): Promise<void>;
-  /** Consumes the oldest signal with one of the names, or returns undefined at the timeout. */
+  /** Consumes the oldest signal with one of the names. */
+  wait<S = unknown>(
+    name: string,
+    signals: string | readonly string[],
+    options?: { timeout?: 'forever' | undefined },
+  ): Promise<Signal<S>>;
+  /** With a timeout, it returns undefined if no such signal has come by then. */
   wait<S = unknown>(
     name: string,
     signals: string | readonly string[],

@@ -26,8 +26,19 @@ import type { Transport } from './transport.js';
 import { play } from './turn.js';
 import { describeKept } from './value.js';
 import { now } from './waiting.js';
-import { type WorkOptions, type Worker, type WorkerOptions, drain, work } from './worker.js';
+import {
+  type Drained,
+  type WorkOptions,
+  type Worker,
+  type WorkerOptions,
+  drain,
+  drainToEnd,
+  work,
+} from './worker.js';
 import { RunFailed, type Workflow, checkName, failureOf, nameOf } from './workflow.js';
+
+/** Names the method for the test server, which applications do not see. */
+export const DRAIN_TO_END: unique symbol = Symbol.for('chronosdb.drainToEnd');
 
 const { hash, randomUUID } = process.getBuiltinModule('node:crypto');
 const { URLSearchParams } = process.getBuiltinModule('node:url');
@@ -295,6 +306,10 @@ export class Workflows {
   /** Is `Client.drain` with only this queue. It counts turns. */
   async drain(options: WorkOptions = {}): Promise<number> {
     return drain(this.#transport, ...this.#alone(options));
+  }
+
+  [DRAIN_TO_END](): Promise<Drained> {
+    return drainToEnd(this.#transport, ...this.#alone({}));
   }
 
   #alone(options: WorkOptions): [Handling[], WorkerOptions] {

@@ -105,7 +105,7 @@ test('a refund in the handler of a branch stalls the run, also after other work'
   const queue = await stage.begin(order);
   await stage.settle();
   await queue.cancel('r');
-  await stage.assertStalls(/step "refund" in a handler cannot run/);
+  await stage.assertStalls(/step "refund" in catch or finally cannot run/);
   keeps = true;
   assert.deepEqual([await stage.retry(), stage.calls], ['cancelled', []]);
 });

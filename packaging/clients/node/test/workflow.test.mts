@@ -253,7 +253,7 @@ test('a failed turn shows before the stall', async () => {
   const { state, failure } = (await queue.get(id))!;
   assert.match(
     `${state}: ${failure}`,
-    /^active: the last turn has failed.*lacks the workflow typo/,
+    /^active: the run is left to another worker: .*lacks the workflow typo/,
   );
 });
 
@@ -285,6 +285,32 @@ test('an advance drains at each due time of all partitions', async () => {
     await chronos.advance('50h', { drain: queue });
     assert.equal((await queue.get(id))?.state, 'completed');
   }
+});
+
+test('an advance goes through an outage, and then throws its first exception', async () => {
+  const stage = new Stage();
+  const ship = ({ attempt }: { attempt: number }) => {
+    throw new Outage(`${attempt}`);
+  };
+  const drain = await stage.begin(workflow('o', (run) => run.step('ship', ship, { attempts: 3 })));
+  const before = await chronos.now();
+  await assert.rejects(chronos.advance('6h', { drain }), { message: '1' });
+  assert.ok(+(await chronos.now()) - +before >= 6 * 3_600_000);
+  await stage.assertStalls(/has failed: .*3/);
+});
+
+test('a wait without a timeout has the type of a signal', async () => {
+  const stage = new Stage();
+  const queue = await stage.begin(
+    workflow('w', async (run) => {
+      const { data } = await run.wait<number>('first', 'paid');
+      // @ts-expect-error: With a timeout, it may be undefined.
+      return data + (await run.wait<number>('second', 'paid', { timeout: '1h' })).data;
+    }),
+  );
+  for (const cents of [1, 2]) await queue.signal('r', 'paid', cents);
+  assert.equal(await stage.settle(), 'completed');
+  assert.equal(await queue.result('r'), 3);
 });
 
 test('drain throws the exception of a step at its end', async () => {

@@ -71,3 +71,25 @@ test('a signal counts before the start and during a wait, or the account is susp
   assert.equal(await queue.result('never'), 'suspended');
   assert.deepEqual(effects.toSorted(), ['mail late', 'mail never', 'suspend never']);
 });
+
+const deliver = async (parcel: string) => `sent ${parcel}`;
+
+// page queues/workflows.md
+const shipParcels = workflow('parcels', (run: Run<string[]>) =>
+  Promise.all(run.data.map((one) => run.step(`ship ${one}`, () => deliver(one)))),
+);
+// end
+
+test('each parcel is shipped, and await using stops the server', async () => {
+  let url: string;
+  {
+    await using chronos = await startServer();
+    url = chronos.url;
+    const queue = chronos.client.workflows('post', [shipParcels]);
+    await queue.declare();
+    const { id } = await queue.add(shipParcels, ['a', 'b']);
+    await queue.drain();
+    assert.deepEqual(await queue.result(id), ['sent a', 'sent b']);
+  }
+  await assert.rejects(fetch(url));
+});

@@ -123,7 +123,7 @@ def test_a_refund_in_the_handler_of_a_branch_stalls_the_run(stage: Stage, join: 
     stage.begin(order)
     stage.settle()
     stage.cancel()
-    stage.assert_stalls('step "refund" in a handler cannot run')
+    stage.assert_stalls('step "refund" in except or finally cannot run')
     assert stage.calls == []
 
 

@@ -438,6 +438,21 @@ def test_an_advance_drains_at_each_due_time_of_all_partitions(stage: Stage) -> N
         assert stage.status(f"short-{n}").state == "completed"
 
 
+def test_an_advance_goes_through_an_outage_and_then_raises_its_first_exception(
+    stage: Stage, caplog: pytest.LogCaptureFixture
+) -> None:
+    def ship(run: Run) -> None:
+        raise Outage(run.attempt)
+
+    flows = stage.begin(workflow("o")(lambda run: run.step("ship", lambda: ship(run), attempts=3)))
+    before = stage.server.now()
+    with pytest.raises(Outage, match="1"):
+        stage.server.advance("6h", drain=flows)
+    assert (stage.server.now() - before).total_seconds() >= 6 * 3600
+    stage.assert_stalls("Outage: 3")
+    assert 'attempt 3 of step "ship" of run r has failed' in caplog.text
+
+
 def test_drain_raises_the_exception_of_a_step_at_its_end(stage: Stage) -> None:
     flows = stage.begin(workflow("broken")(lambda run: run.step("call", down)))
     flows.add("broken")

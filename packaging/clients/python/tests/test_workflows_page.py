@@ -37,9 +37,14 @@ def test_a_cancelled_order_is_refunded(chronos: Server) -> None:
 
 # end
 
+import asyncio  # noqa: E402
+from functools import partial  # noqa: E402
+from unittest.mock import Mock  # noqa: E402
+
+import pytest  # noqa: E402
 from flowing import Stage  # noqa: E402
 
-from chronosdb import FinalError, Restart, StepError  # noqa: E402
+from chronosdb import AsyncRun, Client, FinalError, Restart, StepError, Workflows  # noqa: E402
 
 effects: list[object] = []
 mail = suspend = book = close = ship = audit = effects.append
@@ -111,7 +116,7 @@ def test_a_payment_is_refunded_until_the_parcel_has_left(stage: Stage) -> None:
     refund("r")
 
 
-def test_a_handler_gives_up(stage: Stage) -> None:
+def test_a_workflow_gives_up(stage: Stage) -> None:
     ship = stage.remote("ship")
 
     @workflow("order")
@@ -171,3 +176,96 @@ def test_older_runs_skip_a_new_step(stage: Stage) -> None:
     # end
     stage.deploy(order).add(order, id="new")
     assert (stage.settle("1d"), effects) == ("completed", ["new"])
+
+
+# page queues/workflows.md
+def main() -> None:
+    shop = Client("http://127.0.0.1:8080").workflows("shop", [order])
+    shop.declare()
+    shop.work(concurrency=8)  # until SIGTERM or Ctrl-C
+
+
+# end
+
+
+def test_a_worker_plays_the_order(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(globals(), "Client", lambda _: stage.server.client)
+    monkeypatch.setattr(Workflows, "work", Workflows.drain)  # It ends without a signal.
+    main()
+    shop = stage.server.client.workflows("shop")
+    shop.add(order, 123, id="worked")
+    main()
+    assert 123 in payments.values()
+    shop.terminate("worked")
+    payments.clear()
+
+
+# page queues/workflows.md
+def test_an_outage_stalls_the_run(chronos: Server) -> None:
+    carrier = Mock(side_effect=ConnectionError)
+    send = workflow("send")(lambda run: run.step("ship", carrier, attempts=3, backoff="1h"))
+    post = chronos.client.workflows("post", [send])
+    post.declare()
+    post.add(send, id="parcel-1")
+    with pytest.raises(ConnectionError):
+        chronos.advance("6h", drain=post)
+    assert carrier.call_count == 3
+
+
+# end
+
+
+async def deliver(parcel: str) -> None:
+    effects.append(parcel)
+
+
+# page queues/workflows.md
+@workflow("parcels")
+async def ship_parcels(run: AsyncRun) -> None:
+    await asyncio.gather(*(run.step(f"ship {one}", partial(deliver, one)) for one in run.data))
+
+
+# end
+
+
+def test_each_parcel_is_shipped(stage: Stage) -> None:
+    effects.clear()
+    stage.begin(ship_parcels, data=["a", "b"])
+    assert (stage.settle(), sorted(map(str, effects))) == ("completed", ["a", "b"])
+
+
+# page queues/workflows.md
+@workflow("subscription")
+def subscription(run: Run) -> Restart:
+    key = run.step_key("charge")
+    run.step("charge", lambda: charge(key, run.data), undo=lambda _: refund(key))
+    run.keep()  # Without this, a cancellation would refund the present month.
+    run.sleep("month", "30d")
+    return run.restart(run.data)
+
+
+# end
+
+
+def test_a_cancelled_subscription_keeps_its_months(stage: Stage) -> None:
+    payments.clear()
+    stage.server.advance("65d", drain=stage.begin(subscription, data=900))
+    stage.cancel()
+    assert (stage.settle(), list(payments.values())) == ("cancelled", [900] * 3)
+    payments.clear()
+
+
+def test_a_renamed_step_charges_once(stage: Stage) -> None:
+    def order(run: Run) -> None:
+        # page queues/workflows.md
+        name = "take payment" if run.version >= 2 else "charge"  # Older runs keep the old name.
+        key = run.step_key(name)
+        run.step(name, lambda: charge(key, run.data), undo=lambda _: refund(key))
+        # end
+        run.sleep("cool off", "1d")
+
+    payments.clear()
+    stage.begin(workflow("order")(order), data=900).drain()
+    stage.deploy(workflow("order", version=2)(order)).add("order", 500, id="new")
+    assert (stage.settle("1d"), sorted(payments.values())) == ("completed", [500, 900])
+    payments.clear()

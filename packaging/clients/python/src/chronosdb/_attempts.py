@@ -1,7 +1,6 @@
 """Runs the attempts of a turn's steps and undos, within their time limits."""
 
 import inspect
-import itertools
 import math
 import random
 import time
@@ -91,7 +90,7 @@ class Attempts:
 
     def is_due(self, call: Call, rules: Json) -> bool:
         """Tells whether the step's backoff is over. If not, the suspension gets its timer."""
-        if not call.failures or "stalled" in call.failures[-1]:
+        if len(call.failures) == call.forgiven and call.forgiven not in call.deadlines:
             return True
         return self._journal.has_passed(call, len(call.failures), _backoff_ms(rules, _used(call)))
 
@@ -150,7 +149,8 @@ class Attempts:
         if kind == "defer":
             journal.retry_later(call, {"deferred": True}, ms or 0)
             return
-        log.warning("%s of run %s has failed", call, journal.run["id"], exc_info=error)
+        text = "attempt %d of %s of run %s has failed"
+        log.warning(text, attempt.number, call, journal.run["id"], exc_info=error)
         if not is_expected:
             self._job._unexpected = self._job._unexpected or error
         failure = failure_of(error)
@@ -205,9 +205,8 @@ def _overdue(attempt: Attempt) -> TimeoutError:
 
 
 def _used(call: Call) -> int:
-    """Counts the failed attempts since the step has last stalled its run."""
-    recent = itertools.takewhile(lambda one: "stalled" not in one, reversed(call.failures))
-    return sum("deferred" not in one for one in recent)
+    """Counts the failed attempts since any step has last stalled the run."""
+    return sum("deferred" not in one for one in call.failures[call.forgiven :])
 
 
 def _backoff_ms(rules: Json, failures: int) -> int:

@@ -30,6 +30,7 @@ class Call:
         self.ended = LIVE  # its place in the order of ends
         self.last = -1  # the sequence of its latest value
         self.failures: list[Json] = []
+        self.forgiven = 0  # the failures up to the run's latest stall, which use no attempt
         self.held: Json | None = None  # the step's last failure, until it is decided what follows
         self.deadlines: dict[int, int] = {}
         self.started = 0  # children
@@ -79,6 +80,7 @@ class History:
         self._begin(None, run.get("round", 0), run.get("version") or version)
         self.cancelled_at: float = math.inf  # a sequence, if the job has brought the cancellation
         signals: dict[int, Json] = {}
+        failing: set[Call] = set()  # since the latest stall
         for value in run["values"]:
             kind, name = value["kind"], value.get("name")
             if kind == "data":
@@ -95,6 +97,11 @@ class History:
                 call.load(value)
                 if was_new and not call.is_new and call.kind in ("step", "map"):
                     self._steps.append((value["sequence"], call))
+                if kind == "failure":
+                    failing.add(call)
+                    while failing and "stalled" in value["data"]:
+                        step = failing.pop()
+                        step.forgiven = len(step.failures)
                 if kind == "outcome" and (found := value["data"].get("signal")) is not None:
                     self.consumed[found] = signals.pop(found)
         self._signals: defaultdict[str, deque[Json]] = defaultdict(deque)  # unconsumed, by name

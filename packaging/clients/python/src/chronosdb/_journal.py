@@ -75,7 +75,12 @@ class Journal:
             else:
                 call.outcome, value = error, _value(call, "outcome", error, call.outcomes)
             call.held = None
-            held.update(value) if is_unsent else self._values.append(value)
+            if is_unsent and not stalls:
+                held.update(value)
+                return
+            if is_unsent:  # A mark must follow the failures of the other steps.
+                self._values.remove(held)
+            self._values.append(value)
 
     def has_passed(self, call: Call, index: int, ms: int) -> bool:
         """Tells whether a deadline has passed. If not, the suspension gets its timer."""

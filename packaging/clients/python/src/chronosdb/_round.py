@@ -133,7 +133,9 @@ class Round:
         if not is_stopped or self.undos.are_used or sys.exception() is None:
             return
         if any(one.has_acted for one in list(self.history.calls.values())):
-            cause = f"the run is cancelled, so {title_of(kind, name)} in a handler cannot run"
+            cause = (
+                f"the run is cancelled, so {title_of(kind, name)} in except or finally cannot run"
+            )
             advice = "declare an undo, or call run.keep() if nothing needs one, and retry the run"
             self.journal.abandon(Stall(f"{cause}; {advice}"))
 
@@ -169,7 +171,11 @@ class Round:
         if not call.is_new:
             return
         if self._is_late:
-            text = "run %s is replayed, because %s came while a step ran; give that step a timeout"
+            text = (
+                "run %s is replayed before %s, because its function has awaited something that is "
+                "no call, such as a timer, while a step ran; move that into a step, and limit a "
+                "step's time only with its option timeout"
+            )
             log.warning(text, self.journal.run["id"], call)
         if self._is_late or self._interrupted:
             self._wants_replay = True

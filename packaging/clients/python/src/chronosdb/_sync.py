@@ -263,6 +263,15 @@ class Workflows(BaseWorkflows):
         handle, rest = self._worker(options)
         return self._client.drain(handle, **rest)
 
+    def _drain_to_end(self) -> BaseException | None:
+        """Is `drain`, but returns the exception of a step."""
+        supervisor = self._client._supervisor((self.handle(),), None, GRACE, None, drains=True)
+        supervisor.drain()
+        supervisor.ended.result()
+        if supervisor.shift.error is not supervisor.shift.step_error:
+            supervisor.result()
+        return supervisor.shift.step_error
+
 
 class Worker:
     """Runs jobs from its creation until it is closed. It has ended for a forked child."""

@@ -44,7 +44,7 @@ def play(
 def _decline(journal: Journal, text: str) -> Steps[None]:
     if not journal.run.get("reason", "").endswith(text):
         log.warning("run %s is left to another worker: %s", journal.run["id"], text)
-        yield from journal.commit({"failure": text})
+        yield from journal.commit({"failure": f"the run is left to another worker: {text}"})
     raise Lacking(text)
 
 
@@ -113,6 +113,7 @@ class _Turn:
 
     def _stall(self, step: Call) -> Steps[Json | None]:
         stall = stall_of(step, step.held or {})
+        self._journal.take_timers()  # The other steps' failures are attempts too.
         self._decide_all(stalls=True)
         yield from self._journal.commit()
         if self._journal.is_cancelled and not self._journal.is_abandoned:

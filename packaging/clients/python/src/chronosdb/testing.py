@@ -62,7 +62,8 @@ class Server:
     def advance(self, by: Duration, *, drain: Workflows | None = None) -> None:
         """Moves the server's clock forward, and returns when the jobs that are due are ready.
 
-        It drains the queue `drain` at the start, at each of its due times, and at the end.
+        It drains the queue `drain` at the start, at each of its due times, and at the end. Only
+        then does it raise the first unexpected exception of a step.
         """
         if drain is None:
             self._request("clock/advance", {"by": duration_text("by", by)})
@@ -71,7 +72,7 @@ class Server:
             raise InvalidError("drain must come from workflows() of a blocking client")
         left, reached = milliseconds_of("by", by), None
         path = "schedules?" + urlencode({"topic": drain.name, "order": "due", "limit": 1})
-        drain.drain()
+        first = drain._drain_to_end()
         while left:
             step, pending = left, self._request(path, None)["schedules"]
             if pending and pending[0]["due_ms"] != reached:  # A paused wake-up stays pending.
@@ -79,7 +80,10 @@ class Server:
                 step = min(left, max(1, reached - self._request("clock", None)["now_ms"]))
             self.advance(f"{step}ms")
             left -= step
-            drain.drain()
+            error = drain._drain_to_end()
+            first = error if first is None else first
+        if first is not None:
+            raise first
 
     def now(self) -> datetime:
         """Returns the server's time, from which a test should compute `at` and `deadline`."""
