@@ -170,6 +170,9 @@ func (x *decision) signal(d *draft, r *Request) Result {
 	x.add(d, v)
 	x.noteInput(d)
 	x.stallIfOverfull(d, v.Label)
+	if d.State == Unstarted {
+		return d.answer(Done, "has not started, so the signal is kept for it, for the retention")
+	}
 	return done
 }
 
@@ -225,6 +228,7 @@ func (x *decision) interrupt(d *draft, r *Request) Result {
 		return Result{Outcome: Duplicate}
 	case r.Op == OpCancel:
 		x.cancel(d, r.Reason)
+		x.cancelChildren(d) // Their turns may come before their parent's.
 	case d.State != Stalled:
 		return d.answer(Refused, "is %s; only a stalled run can be retried", d.StateAt(x.Now))
 	case d.isOverfull():
@@ -252,12 +256,27 @@ func (x *decision) cancel(d *draft, reason string) {
 	x.stallIfOverfull(d, cancellation)
 }
 
+// descendantsMax bounds the runs below a run's own children that one request cancels.
+const descendantsMax = 1000
+
+// cancelChildren cancels all open children, and then theirs, level by level. The children of a run
+// that exceed descendantsMax are left to that run's next turn.
 func (x *decision) cancelChildren(d *draft) {
 	if d.OpenChildren == 0 {
 		return
 	}
+	parents, room := x.cancelEach(d, x.childIDs(d)), descendantsMax
+	for ; len(parents) > 0; parents = parents[1:] {
+		if p := parents[0]; p.OpenChildren > 0 && int(p.OpenChildren) <= room {
+			ids := x.childIDs(p)
+			parents, room = append(parents, x.cancelEach(p, ids)...), room-len(ids)
+		}
+	}
+}
+
+// childIDs returns those of the present round, with the ended ones.
+func (x *decision) childIDs(d *draft) (ids []string) {
 	prefix := childPrefix(&d.Head, x.Partition)
-	var ids []string
 	x.eachKeyIn(prefixRange(HeadKey(prefix)), func(key string) bool {
 		ids = append(ids, key[len(spaceHeads):])
 		return true
@@ -268,11 +287,18 @@ func (x *decision) cancelChildren(d *draft) {
 		}
 	}
 	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// cancelEach spares a child that is already cancelled, and thus what that has started since.
+func (x *decision) cancelEach(parent *draft, ids []string) (cancelled []*draft) {
 	for _, id := range ids {
-		if c := x.load(id); c.Parent == d.ID && !c.State.HasEnded() && !c.IsCancelled {
+		if c := x.load(id); c.Parent == parent.ID && !c.State.HasEnded() && !c.IsCancelled {
 			x.cancel(c, "its parent has ended or was cancelled")
+			cancelled = append(cancelled, c)
 		}
 	}
+	return cancelled
 }
 
 // end stores a run's result, also in its parent, and cancels its open children.

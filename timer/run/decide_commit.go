@@ -67,7 +67,20 @@ func (x *decision) committed(d *draft, turn Stamp) Result {
 	return r
 }
 
-const turnFailed = "the last turn has failed: "
+const (
+	turnFailed = "the last turn has failed: "
+	// turnLeft begins the failure of a worker that lacks the run's workflow or version.
+	turnLeft = "the run is left to another worker: "
+)
+
+// ShownReason returns the reason that users see. The stored one marks each run that is blocked in
+// the same way, which all releases know.
+func (h *Head) ShownReason() string {
+	if strings.HasPrefix(h.Reason, turnFailed+turnLeft) {
+		return h.Reason[len(turnFailed):]
+	}
+	return h.Reason
+}
 
 // resultOf gives a cancelled run the reason for that, unless it has a result of its own.
 func (x *decision) resultOf(d *draft, e *End) json.RawMessage {

@@ -126,3 +126,16 @@ func TestStallYieldsToAnUntoldCancellation(t *testing.T) {
 		})
 	}
 }
+
+func TestARunThatIsLeftToAnotherWorkerHasNotFailed(t *testing.T) {
+	h := newHome(t)
+	h.do(start("a"))
+	const left = "the run is left to another worker: this worker lacks the workflow flow"
+	for failure, want := range map[string]string{left: left, "bug": "the last turn has failed: bug"} {
+		h.want(Done, h.commit("a", Commit{Failure: failure}))
+		heads, err := Blocked(h, h.Now, h.Now)
+		h.must(err)
+		equal(h, "blocked runs", len(heads), 1)
+		equal(h, "the reason", heads[0].ShownReason(), want)
+	}
+}

@@ -402,8 +402,8 @@ func (s *story) checkCancellations() {
 }
 
 func (s *story) checkCancelledChildren() {
-	end := s.final.Find("result", "")
-	mayCancel := end != nil ||
+	end, stop := s.final.Find("result", ""), s.final.Find("cancellation", "")
+	mayCancel := end != nil || stop != nil ||
 		slices.ContainsFunc(s.commits, func(c Commit) bool { return c.CancelsChildren })
 	for _, child := range s.children {
 		if child.IsCancelled {
@@ -414,9 +414,12 @@ func (s *story) checkCancelledChildren() {
 		}
 		result := child.Find("result", "")
 		outlives := func(ms int64) bool { return result == nil || result.AtMs > ms }
-		if end != nil && outlives(end.AtMs) || slices.ContainsFunc(s.commits, func(c Commit) bool {
+		start := child.Find("data", "")
+		wasOpenAtStop := stop != nil && start != nil && start.AtMs < stop.AtMs && outlives(stop.AtMs)
+		wasOpenAtCommit := slices.ContainsFunc(s.commits, func(c Commit) bool {
 			return c.IsAcknowledged && c.CancelsChildren && outlives(c.Answered.UnixMilli()+slackMs)
-		}) {
+		})
+		if end != nil && outlives(end.AtMs) || wasOpenAtStop || wasOpenAtCommit {
 			s.report(Cancellations, "has spared its child %s", child.ID)
 		}
 	}

@@ -238,6 +238,12 @@ func TestWrongCancellationsOfChildren(t *testing.T) {
 	wrongHistories{
 		"a spared child":        {Cancellations, spare},
 		"a child without cause": {Cancellations, func(e *example) { e.Commits[0].CancelsChildren = false }},
+		"a child that outlives its parent's cancellation": {Cancellations, func(e *example) {
+			spare(e)
+			e.Commits[0].CancelsChildren = false
+			e.child.Values = append(e.child.Values, value("data", "", "", `"c"`, 805))
+			e.run.Values = append(e.run.Values, value("cancellation", "", "", `""`, 850))
+		}},
 		"an orphan": {Cancellations, func(e *example) {
 			spare(e)
 			e.Commits[0].CancelsChildren = false

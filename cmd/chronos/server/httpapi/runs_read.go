@@ -53,8 +53,9 @@ func runOf(r *run.Run, now run.UnixMs, hasValues bool) Run {
 	out := Run{
 		ID: h.ID, Workflow: h.Workflow, Version: h.Version, State: h.StateAt(now), Parent: h.Parent,
 		OpenChildren: h.OpenChildren, StartedMs: h.StartedAt, ChangedMs: h.ChangedAt,
-		IsCancelled: h.IsCancelled, Reason: h.Reason, Progress: h.Progress, Revision: h.Revision,
-		Inputs: h.Inputs, Round: h.Round, IsCut: r.IsCut,
+		IsCancelled: h.IsCancelled, Reason: h.ShownReason(), Progress: h.Progress,
+		Revision: h.Revision,
+		Inputs:   h.Inputs, Round: h.Round, IsCut: r.IsCut,
 	}
 	switch {
 	case h.Due == entry.Never:
