@@ -159,8 +159,37 @@ func TestRunUndosAndRounds(t *testing.T) {
 	s.expect("run show billing b", "run start billing order --id c")
 	s.takeTurn("c", `"values":[`+declared+`],"children":[{"name":"m","workflow":"parcel","data":[1]}],"suspend":{}`)
 	s.stall("~")
-	s.expect("run show billing c", "run terminate billing c", "run show billing c")
+	s.expect("run show billing c", "!run retry billing c", "run terminate billing c", "run show billing c")
 	s.goldenRuns("run_undos.txt")
+}
+
+func TestRunShowsTheAttemptsOfAStalledRun(t *testing.T) {
+	t.Parallel()
+	s := newWorkflowSession(t)
+	stall := func(step string) {
+		receipt, _ := s.receiveTurn("a")
+		reason := fmt.Sprintf("step %q has failed: still down%s\nin call", step, strings.Repeat(", and down", 12))
+		s.call(fmt.Sprintf(`POST /v1/shares/billing/fail {"receipts":[%q],"reason":%q}`, receipt, reason))
+		s.await("GET /v1/queues/billing/run?id=a", `"state":"stalled"`)
+	}
+	s.expect("run start billing order --id a")
+	s.takeTurn("a", `"values":[{"kind":"waiting","call":"step","name":"undo ship"},
+		{"kind":"failure","call":"step","name":"mail","index":1,"data":{"error":"down","last":true}},
+		{"kind":"outcome","call":"step","name":"mail","data":{"error":"down"}},
+		{"kind":"failure","call":"step","name":"label","index":1,"data":{"error":"down"}},
+		{"kind":"failure","call":"step","name":"ship","index":1,"data":{"error":"down"}},
+		{"kind":"failure","call":"step","name":"ship","index":2,"data":{"error":"down","last":true}},
+		{"kind":"failure","call":"step","name":"ship","index":3,"data":{"error":"down","stalled":true}}],
+		"suspend":{"timers":[{"call":"step","name":"label","index":1,"after_ms":3600000}]}`)
+	s.expect("run signal billing a wake")
+	stall("ship")
+	s.expect("run show billing a", "run list billing", "run cancel billing a")
+	s.takeTurn("a", `"values":[{"kind":"waiting","call":"step","name":"~end","data":{"state":"cancelled"}},
+		{"kind":"failure","call":"step","name":"undo ship","index":1,"data":{"error":"down"}}],
+		"suspend":{"timers":[{"call":"step","name":"undo ship","index":1,"after_ms":1}]}`)
+	stall("undo ship")
+	s.expect("run show billing a")
+	s.goldenRuns("run_stalls.txt")
 }
 
 func TestRetryOfStalledRuns(t *testing.T) {

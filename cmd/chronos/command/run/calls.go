@@ -19,6 +19,9 @@ type outcome struct {
 	Signal      *int64          `json:"signal"` // its sequence
 	IsCancelled bool            `json:"cancelled"`
 	IsDeferred  bool            `json:"deferred"`
+	// IsHeld marks a last failure that the next value of its step repeats.
+	IsHeld     bool `json:"last"`
+	HasStalled bool `json:"stalled"`
 }
 
 // outcomeOf takes any other JSON for a value, because the server does not check its form.
@@ -35,8 +38,8 @@ type call struct {
 	name                   string
 	since, ended, deadline clock.UnixMs
 	outcome                *outcome
-	failures               int
-	lastError              *string
+	attempts               int
+	lastFailure            outcome
 	isUndo                 bool
 	// children counts those that have started. unsuccessful is a part of endedChildren.
 	children, endedChildren, unsuccessful int
@@ -46,9 +49,16 @@ func (c *call) add(v *run.Value) {
 	switch v.Kind {
 	case run.KindOutcome:
 		c.outcome, c.ended = new(outcomeOf(v.Data)), v.At
+		if !c.outcome.IsCancelled && !c.lastFailure.IsHeld {
+			c.attempts++
+		}
 	case run.KindFailure:
+		c.deadline = 0 // Its own follows, if it has a backoff.
 		if o := outcomeOf(v.Data); !o.IsDeferred {
-			c.failures, c.lastError = c.failures+1, o.Error
+			if !c.lastFailure.IsHeld {
+				c.attempts++
+			}
+			c.lastFailure = o
 		}
 	case run.KindWaiting:
 		c.isUndo = v.Call == run.CallStep
@@ -92,33 +102,36 @@ func callRows(r *httpapi.Run) [][]string {
 			signals[v.Sequence] = v
 		}
 	}
+	isStopped := isStopping(r)
 	rows := [][]string{{"CALL", "NAME", "SINCE", "ENDED", "ATTEMPTS", "OUTCOME", "DETAIL"}}
 	for _, c := range callsOf(r) {
 		if c.isUndo {
 			continue
 		}
 		rows = append(rows, withDashes([]string{
-			string(c.kind), output.NameCell(c.name), timeText(c.since), timeText(c.ended), c.attempts(),
-			c.status(r.State), c.detail(signals),
+			string(c.kind), output.NameCell(c.name), timeText(c.since), timeText(c.ended),
+			c.attemptsText(), c.status(r.State, isStopped), c.detail(signals),
 		}))
 	}
 	return rows
 }
 
-func (c *call) attempts() string {
-	switch {
-	case c.kind != run.CallStep:
+func (c *call) attemptsText() string {
+	if c.kind != run.CallStep {
 		return ""
-	case c.outcome == nil || c.outcome.IsCancelled:
-		return fmt.Sprint(c.failures)
 	}
-	return fmt.Sprint(c.failures + 1)
+	return fmt.Sprint(c.attempts)
 }
 
-func (c *call) status(of run.State) string {
+// status describes a call. If isStopped, a step gets no further attempt.
+func (c *call) status(of run.State, isStopped bool) string {
 	switch o := c.outcome; {
 	case o == nil && of.HasEnded():
 		return "unfinished"
+	case o == nil && c.kind == run.CallStep && isStopped:
+		return "stopped"
+	case o == nil && c.kind == run.CallStep && of == run.Stalled:
+		return "stalled"
 	case o == nil && c.deadline == 0:
 		return "waiting"
 	case o == nil && c.kind == run.CallStep:
@@ -141,7 +154,7 @@ func (c *call) detail(signals map[int64]*run.Value) string {
 		return fmt.Sprintf("children: %d open, %d completed, %d ended otherwise",
 			c.children-c.endedChildren, c.endedChildren-c.unsuccessful, c.unsuccessful)
 	case o == nil || o.IsCancelled:
-		return errorCell(c.lastError)
+		return errorCell(c.lastFailure.Error)
 	case o.Error != nil:
 		return errorCell(o.Error)
 	case o.Signal != nil && signals[*o.Signal] != nil:

@@ -73,6 +73,8 @@ func (c *change) run(cmd *cobra.Command, args []string) error {
 			visible(r.ID), found.State, commonflag.NothingChanged)
 	}
 	switch a, err := c.sendOne(cmd.Context(), args[0], r); {
+	case r.Op == run.OpRetry && a.Outcome == run.Refused:
+		return fmt.Errorf("%w%s", err, c.adviceOnChildren(cmd, args[0], r.ID))
 	case err != nil:
 		return err
 	case a.Outcome == run.Duplicate:
@@ -80,6 +82,16 @@ func (c *change) run(cmd *cobra.Command, args []string) error {
 	default:
 		return p.Result(a, "%s: %s", c.done, visible(r.ID))
 	}
+}
+
+// adviceOnChildren returns "" unless the run is known to have stalled children.
+func (s *runCommand) adviceOnChildren(cmd *cobra.Command, queue, id string) string {
+	r, err := s.get(cmd.Context(), queue, id, url.Values{})
+	if err != nil || r.StalledChildren == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; its stalled children: %d; retry them by their IDs, or all stalled runs "+
+		"with chronos run retry %s --stalled", r.StalledChildren, visible(queue))
 }
 
 func (s *runCommand) newChange(op run.Op, done string) *change {

@@ -140,9 +140,20 @@ func listRow(r *httpapi.Run) []string {
 		row[3] = output.NameCell(r.Parent)
 	}
 	if r.Reason != "" {
-		row[8] = output.ReasonCell(r.Reason)
+		row[8] = reasonCell(r.Reason)
 	}
 	return withDashes(row)
+}
+
+// reasonCell keeps the beginning of a long reason, which names the call and its error. Only a bare
+// traceback of Python has its cause at the end.
+func reasonCell(reason string) string {
+	first, _, _ := strings.Cut(reason, "\n")
+	cell := output.ReasonCell(reason)
+	if cell == visible(reason) || strings.Contains(first, "Traceback (most recent call last)") {
+		return cell
+	}
+	return output.NameCell(first)
 }
 
 func withDashes(row []string) []string {

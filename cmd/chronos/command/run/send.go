@@ -212,6 +212,9 @@ func (s *runCommand) newSignal() *cobra.Command {
 				return s.Printer(cmd).Result(a, "already sent: %s to %s; nothing was changed",
 					visible(r.Name), visible(a.ID))
 			default:
+				if a.Detail != "" {
+					defer s.Printer(cmd).Warn(a.Detail)
+				}
 				return s.Printer(cmd).Result(a, "sent: %s to %s", visible(r.Name), visible(a.ID))
 			}
 		},

@@ -25,9 +25,11 @@ are:
   OUTCOME   how the call has ended, or what it waits for
   DETAIL    its value, its last error, its signal or its children
 
-The undos are listed in the order in which they run. One is "declared" until it runs, even if the
-workflow has dropped it with keep. It is "not needed" if the run has ended without it, or if its
-step never began, and "skipped" in a terminated run.
+The undos are listed in the order in which they run. One is "not due" until the run is cancelled or
+fails, and then "declared" until it runs, even if the workflow has dropped it with keep. It is "not
+needed" if the run has ended without it, or if its step never began, and "skipped" in a terminated
+run. An attempt with which an undo stalls its run is not stored, so a stalled undo shows its least
+number of attempts, as in 3+, and those attempts are missing from its later count.
 
 The tables shorten long values. -o json has all of them in full, with each failed attempt.
 chronos run list --parent lists the children.`

@@ -83,6 +83,30 @@ function callsOf({ values = [] }) {
 /** @param {Call} call */
 const isUndo = (call) => call.call === 'step' && ofKind(call, 'waiting').length > 0;
 
+/**
+ * Tells whether only undos may still begin.
+ * @param {Run} run
+ */
+const isStopping = (run) =>
+  !!run.cancelled || ofKind(run, 'waiting').some(({ name }) => name === endName);
+
+/**
+ * Returns the failures that are attempts of their own. The value after a `last` one repeats it.
+ * @param {Call} call
+ */
+const failuresOf = (call) =>
+  ofKind(call, 'failure').filter((_, i, all) => !fieldsOf(all[i - 1])['last']);
+
+/**
+ * Tells whether an undo has stalled the run with an attempt that is not stored.
+ * @param {Run} run
+ * @param {Call} undo
+ */
+const hasStalled = (run, undo) =>
+  run.state === 'stalled' &&
+  !!run.reason?.split('\n', 1)[0]?.includes(`step ${JSON.stringify(undo.name)} has failed: `) &&
+  !fieldsOf(ofKind(undo, 'failure').at(-1))['stalled'];
+
 /** @param {Call} call */
 function childrenText(call) {
   const started = sum(ofKind(call, 'children').map(({ data }) => Number(data)));
@@ -103,7 +127,12 @@ function statusOf(run, call) {
     if (hasEnded(run)) return ['Unfinished', 'plain', children];
     const due = ofKind(call, 'deadline').at(-1)?.data;
     const when = typeof due === 'number' && relative(due);
-    if (call.call === 'step') return ['Retrying', 'warn', when && `Next attempt: ${when}`];
+    if (call.call === 'step') {
+      if (!isUndo(call) && isStopping(run)) return ['Stopped', 'plain'];
+      if (run.state === 'stalled') return ['Stalled', 'bad'];
+      const hasBackoff = call.values.at(-1)?.kind === 'deadline';
+      return ['Retrying', 'warn', hasBackoff && when && `Next attempt: ${when}`];
+    }
     return ['Waiting', 'info', children || (when && `Deadline: ${when}`)];
   }
   const fields = fieldsOf(outcome);
@@ -120,11 +149,16 @@ function statusOf(run, call) {
   return ['Done', 'good', children || ('value' in fields && jsonText(fields['value']))];
 }
 
-/** @param {Call} call */
-function attemptsOf(call) {
+/**
+ * @param {Run} run
+ * @param {Call} call
+ */
+function attemptsOf(run, call) {
   if (call.call !== 'step') return ui.muted('–');
+  const failed = failuresOf(call).filter((one) => !('deferred' in fieldsOf(one)));
+  if (isUndo(call) && hasStalled(run, call)) return `${count(failed.length + 1)}+`;
+  if (fieldsOf(ofKind(call, 'failure').at(-1))['last']) return count(failed.length);
   const last = ofKind(call, 'outcome').filter((one) => !fieldsOf(one)['cancelled']);
-  const failed = ofKind(call, 'failure').filter((one) => !('deferred' in fieldsOf(one)));
   return count(failed.length + last.length);
 }
 
@@ -161,13 +195,13 @@ export function callsCard(run) {
   };
   /** @param {(typeof rows)[number]} row */
   const details = (row) => [
-    ofKind(row, 'failure').slice(-failuresMax).map(failureLine),
+    failuresOf(row).slice(-failuresMax).map(failureLine),
     h('div', {}, row.status[2]),
   ];
   const list = ui.table(rows, ({ call, name }) => `${call} ${name}`, [
     ['Call', ({ call, name }) => ui.stacked(userText(name, 60), call)],
     ['Outcome', ({ status: [label, tone] }) => ui.badge(label, tone)],
-    ['Attempts', attemptsOf, 'number'],
+    ['Attempts', (call) => attemptsOf(run, call), 'number'],
     ['Time since the start', span, 'wide'],
     ['Details', details, 'wide'],
   ]);
@@ -190,7 +224,9 @@ function undoStatus(run, undo) {
   if (outcome) return statusOf(run, undo);
   if (run.state === 'terminated') return ['Skipped', 'warn'];
   if (hasEnded(run)) return ['Not needed', 'plain'];
-  return ofKind(undo, 'failure').length > 0 ? statusOf(run, undo) : ['Declared', 'plain'];
+  if (!isStopping(run)) return ['Not due', 'plain'];
+  const hasBegun = ofKind(undo, 'failure').length > 0 || hasStalled(run, undo);
+  return hasBegun ? statusOf(run, undo) : ['Declared', 'plain'];
 }
 
 /**
@@ -203,8 +239,8 @@ export function undosCard(run) {
   const list = ui.table(rows.reverse(), ({ name }) => name, [
     ['Undo', ({ name }) => userText(name, 60)],
     ['Outcome', ({ status: [label, tone] }) => ui.badge(label, tone)],
-    ['Attempts', attemptsOf, 'number'],
-    ['Details', (undo) => ofKind(undo, 'failure').slice(-failuresMax).map(failureLine), 'wide'],
+    ['Attempts', (undo) => attemptsOf(run, undo), 'number'],
+    ['Details', (undo) => failuresOf(undo).slice(-failuresMax).map(failureLine), 'wide'],
   ]);
   return undos.length > 0 && ui.card('Undos', cutNote(undos), list);
 }
