@@ -414,12 +414,15 @@ func endSecondCluster(s *site) {
 	s.Broker(1).Wipe()
 	alone := harness.BrokerArgs(1, s.PeerAddrs[0], "--peers", "1@"+s.PeerAddrs[0])
 	second := harness.Start(s.T, harness.Options{Args: alone})
+	// A broker refuses to start if only the second cluster responds, so these must find each other first.
+	second.Stop()
 	s.Broker(2).Spawn()
 	s.Broker(3).Spawn()
-	s.awaitText(func() string { _, body := second.Health(); return body }, "other_cluster")
-	second.Stop()
 	s.Broker(2).AwaitUp()
 	s.Broker(3).AwaitUp()
+	second.Up()
+	s.awaitText(func() string { _, body := second.Health(); return body }, "other_cluster")
+	second.Stop()
 	s.Broker(1).Up()
 }
 

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -309,8 +310,11 @@ func (s *site) backUp() (location string) {
 	return location
 }
 
+var backupID = regexp.MustCompile(`\d{8}-\d{6}\S*`)
+
+// newestBackup searches the output, because a slow verification first reports its progress.
 func (s *site) newestBackup(location string) (id string) {
-	return strings.Fields(s.Chronos(0, "backup verify "+location))[1]
+	return backupID.FindString(s.Chronos(0, "backup verify "+location))
 }
 
 // restoreWords is the command that restores one server into dir.
