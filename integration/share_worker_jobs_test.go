@@ -248,8 +248,8 @@ func testPushStatuses(t *testing.T, brokers []*harness.Server) {
 // testPushRetryAfterDate checks that the list of jobs has the reason and the endpoint's time.
 func testPushRetryAfterDate(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers)
-	began := time.Now()
-	due := began.Add(time.Hour).Truncate(time.Second)
+	began := time.Now().Truncate(time.Second) // The wait counts from the header Date, which has whole seconds.
+	due := began.Add(time.Hour)
 	endpoint := &hookLog{respond: func(w http.ResponseWriter, _ *http.Request, _ string) {
 		w.Header().Set("Retry-After", due.UTC().Format(http.TimeFormat))
 		http.Error(w, "maintenance", http.StatusServiceUnavailable)
