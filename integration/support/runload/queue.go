@@ -19,6 +19,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/support/harness"
 	"github.com/chronosdb/chronosdb/integration/support/runoracle"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Topic and Partitions describe the queue that New creates.
@@ -28,8 +29,8 @@ const (
 )
 
 const (
-	// Patience is longer than the two sweeps of a repair.
-	Patience = time.Minute
+	// Patience is longer than the two sweeps of a repair, also on a busy machine.
+	Patience = testenv.Patience
 	// requestMax is longer than a failover.
 	requestMax = 20 * time.Second
 	// Short locks expire under frozen workers. Long ones outlast the pauses of a busy machine.
